@@ -93,7 +93,10 @@ impl Drop for Background {
 
 impl Client {
     pub(crate) fn without_thread(client: client::Client) -> Self {
-        Self { client, background: None }
+        Self {
+            client,
+            background: None,
+        }
     }
 
     /// Returns a builder for configuring a client. See [`Builder::connect_blocking`].
@@ -106,37 +109,55 @@ impl Client {
         Builder::new().url(url).connect_blocking()
     }
 
-    pub(crate) fn open(making: impl Future<Output = Result<client::Client>> + Send + 'static) -> Result<Self> {
+    pub(crate) fn open(
+        making: impl Future<Output = Result<client::Client>> + Send + 'static,
+    ) -> Result<Self> {
         let (tell, told) = mpsc::channel();
-        let started = thread::Builder::new().name("ticketing".into()).spawn(move || run(making, &tell));
+        let started = thread::Builder::new()
+            .name("ticketing".into())
+            .spawn(move || run(making, &tell));
         let thread = started.map_err(|error| cannot("start a thread", error))?;
         match told.recv() {
             Ok(Ok(client)) => {
-                let background =
-                    Background { thread: Mutex::new(Some(thread)), driver: client.keeper().driver.clone() };
-                Ok(Self { client, background: Some(Arc::new(background)) })
+                let background = Background {
+                    thread: Mutex::new(Some(thread)),
+                    driver: client.keeper().driver.clone(),
+                };
+                Ok(Self {
+                    client,
+                    background: Some(Arc::new(background)),
+                })
             }
             Ok(Err(error)) => {
                 let _ = thread.join(); // The thread's result is not needed.
                 Err(error)
             }
-            Err(_) => Err(Error::new(Kind::Connection, "the client's thread ended early")),
+            Err(_) => Err(Error::new(
+                Kind::Connection,
+                "the client's thread ended early",
+            )),
         }
     }
 
     /// Like [`crate::Client::acquire`]. Call [`Acquire::wait`] to send the request.
     pub fn acquire(&self, key: impl Into<Vec<u8>>) -> Acquire {
-        Acquire { acquire: self.client.acquire(key) }
+        Acquire {
+            acquire: self.client.acquire(key),
+        }
     }
 
     /// See [`crate::Client::acquire_set`].
     pub fn acquire_set<K: Into<Vec<u8>>>(&self, keys: impl IntoIterator<Item = K>) -> Acquire {
-        Acquire { acquire: self.client.acquire_set(keys) }
+        Acquire {
+            acquire: self.client.acquire_set(keys),
+        }
     }
 
     /// Like [`crate::Client::try_acquire`]. Use [`TryAcquire::call`] to send the request.
     pub fn try_acquire(&self, key: impl Into<Vec<u8>>) -> TryAcquire {
-        TryAcquire { acquire: self.client.try_acquire(key) }
+        TryAcquire {
+            acquire: self.client.try_acquire(key),
+        }
     }
 
     /// Acquires a key, runs `body` while holding it, then releases it. See
@@ -151,7 +172,9 @@ impl Client {
 
     /// Like [`crate::Client::adopt`]. Use [`Adopt::call`] to send the request.
     pub fn adopt(&self, reference: impl Into<String>) -> Adopt {
-        Adopt { adopt: self.client.adopt(reference) }
+        Adopt {
+            adopt: self.client.adopt(reference),
+        }
     }
 
     /// See [`crate::Client::inspect`].
@@ -167,15 +190,22 @@ impl Client {
     /// Like [`crate::Client::close`], but also waits for the client's thread to exit.
     pub fn close(&self) {
         wait(self.client.close());
-        let thread = self.background.as_ref().and_then(|background| lock(&background.thread).take());
-        if let Some(thread) = thread.filter(|thread| thread.thread().id() != thread::current().id()) {
+        let thread = self
+            .background
+            .as_ref()
+            .and_then(|background| lock(&background.thread).take());
+        if let Some(thread) = thread.filter(|thread| thread.thread().id() != thread::current().id())
+        {
             let _ = thread.join(); // Any panic came from a hook and was logged.
         }
     }
 }
 
 /// The background thread's main function. Drives the client until it has shut down.
-fn run(making: impl Future<Output = Result<client::Client>>, tell: &mpsc::Sender<Result<client::Client>>) {
+fn run(
+    making: impl Future<Output = Result<client::Client>>,
+    tell: &mpsc::Sender<Result<client::Client>>,
+) {
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_keep_alive(Duration::from_secs(1))
@@ -204,7 +234,11 @@ fn run(making: impl Future<Output = Result<client::Client>>, tell: &mpsc::Sender
 }
 
 fn cannot(what: &str, error: std::io::Error) -> Error {
-    Error::new(Kind::Connection, format!("the client could not {what}: {error}")).because(error)
+    Error::new(
+        Kind::Connection,
+        format!("the client could not {what}: {error}"),
+    )
+    .because(error)
 }
 
 /// The blocking version of [`crate::Acquire`].
@@ -216,32 +250,44 @@ pub struct Acquire {
 impl Acquire {
     /// See [`crate::Acquire::lease`].
     pub fn lease(self, lease: Duration) -> Self {
-        Self { acquire: self.acquire.lease(lease) }
+        Self {
+            acquire: self.acquire.lease(lease),
+        }
     }
 
     /// See [`crate::Acquire::wait_timeout`].
     pub fn wait_timeout(self, wait: Duration) -> Self {
-        Self { acquire: self.acquire.wait_timeout(wait) }
+        Self {
+            acquire: self.acquire.wait_timeout(wait),
+        }
     }
 
     /// See [`crate::Acquire::wait_forever`].
     pub fn wait_forever(self) -> Self {
-        Self { acquire: self.acquire.wait_forever() }
+        Self {
+            acquire: self.acquire.wait_forever(),
+        }
     }
 
     /// See [`crate::Acquire::auto_extend`].
     pub fn auto_extend(self, extend: bool) -> Self {
-        Self { acquire: self.acquire.auto_extend(extend) }
+        Self {
+            acquire: self.acquire.auto_extend(extend),
+        }
     }
 
     /// See [`crate::Acquire::limit`].
     pub fn limit(self, limit: usize) -> Self {
-        Self { acquire: self.acquire.limit(limit) }
+        Self {
+            acquire: self.acquire.limit(limit),
+        }
     }
 
     /// See [`crate::Acquire::shared`].
     pub fn shared(self, shared: bool) -> Self {
-        Self { acquire: self.acquire.shared(shared) }
+        Self {
+            acquire: self.acquire.shared(shared),
+        }
     }
 
     /// Requests the key and blocks until it is granted.
@@ -274,22 +320,30 @@ pub struct TryAcquire {
 impl TryAcquire {
     /// See [`crate::Acquire::lease`].
     pub fn lease(self, lease: Duration) -> Self {
-        Self { acquire: self.acquire.lease(lease) }
+        Self {
+            acquire: self.acquire.lease(lease),
+        }
     }
 
     /// See [`crate::Acquire::auto_extend`].
     pub fn auto_extend(self, extend: bool) -> Self {
-        Self { acquire: self.acquire.auto_extend(extend) }
+        Self {
+            acquire: self.acquire.auto_extend(extend),
+        }
     }
 
     /// See [`crate::Acquire::limit`].
     pub fn limit(self, limit: usize) -> Self {
-        Self { acquire: self.acquire.limit(limit) }
+        Self {
+            acquire: self.acquire.limit(limit),
+        }
     }
 
     /// See [`crate::Acquire::shared`].
     pub fn shared(self, shared: bool) -> Self {
-        Self { acquire: self.acquire.shared(shared) }
+        Self {
+            acquire: self.acquire.shared(shared),
+        }
     }
 
     /// Tries to acquire the key. Returns `None` if it is already held.
@@ -307,12 +361,16 @@ pub struct Adopt {
 impl Adopt {
     /// See [`crate::Acquire::lease`].
     pub fn lease(self, lease: Duration) -> Self {
-        Self { adopt: self.adopt.lease(lease) }
+        Self {
+            adopt: self.adopt.lease(lease),
+        }
     }
 
     /// See [`crate::Acquire::auto_extend`].
     pub fn auto_extend(self, extend: bool) -> Self {
-        Self { adopt: self.adopt.auto_extend(extend) }
+        Self {
+            adopt: self.adopt.auto_extend(extend),
+        }
     }
 
     /// Adopts the ticket, blocking until the server replies.
@@ -333,7 +391,9 @@ impl Ticket {
     /// Returns a handle to this ticket that other threads can use.
     #[must_use]
     pub fn handle(&self) -> TicketRef {
-        TicketRef { handle: self.ticket.handle() }
+        TicketRef {
+            handle: self.ticket.handle(),
+        }
     }
 
     /// See [`crate::Ticket::release`].
@@ -409,7 +469,10 @@ impl TicketRef {
             // In a forked child, no thread announces the end of the lease.
             let left = self.remaining();
             let lease_end = (!left.is_zero()).then(|| Instant::now() + left);
-            let loss = wait_until(pin!(self.handle.lost()), deadline.into_iter().chain(lease_end).min());
+            let loss = wait_until(
+                pin!(self.handle.lost()),
+                deadline.into_iter().chain(lease_end).min(),
+            );
             if loss.is_some() || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return loss;
             }

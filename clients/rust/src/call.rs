@@ -17,7 +17,8 @@ pub(crate) struct Keeper {
 
 impl Drop for Keeper {
     fn drop(&mut self) {
-        self.driver.enter(|inner, now_ns| inner.core.close(None, now_ns));
+        self.driver
+            .enter(|inner, now_ns| inner.core.close(None, now_ns));
     }
 }
 
@@ -52,7 +53,10 @@ impl Calling {
 
     fn begin(&mut self, command: Command) -> Result<(), Error> {
         let call = Call::default();
-        let request = self.keeper.driver.enter(|inner, now_ns| inner.core.start(command, &call, now_ns))?;
+        let request = self
+            .keeper
+            .driver
+            .enter(|inner, now_ns| inner.core.start(command, &call, now_ns))?;
         self.state = State::Waiting { call, request };
         Ok(())
     }
@@ -71,7 +75,9 @@ impl Future for Calling {
             State::Failed(error) => return Poll::Ready(Err(error)),
             waiting => self.state = waiting,
         }
-        let State::Waiting { call, .. } = &self.state else { panic!("a call was polled after it completed") };
+        let State::Waiting { call, .. } = &self.state else {
+            panic!("a call was polled after it completed")
+        };
         let polled = call.poll(cx);
         if polled.is_ready() {
             self.state = State::Ended;
@@ -82,8 +88,16 @@ impl Future for Calling {
 
 impl Drop for Calling {
     fn drop(&mut self) {
-        let State::Waiting { call, request: Some(request) } = &self.state else { return };
-        self.keeper.driver.enter_to_drop(|core, now_ns| core.abandon(*request, call.take(), now_ns));
+        let State::Waiting {
+            call,
+            request: Some(request),
+        } = &self.state
+        else {
+            return;
+        };
+        self.keeper
+            .driver
+            .enter_to_drop(|core, now_ns| core.abandon(*request, call.take(), now_ns));
     }
 }
 

@@ -152,7 +152,12 @@ impl Client {
     /// Can fail with `Connection` (if no reply arrives in time), `InvalidArgument` (also if the
     /// server is too old), `Auth` or `Closed`.
     pub async fn inspect(&self, key: impl Into<Vec<u8>>) -> Result<Inspection> {
-        match Calling::new(self.keeper.clone(), Ok(Command::Inspect { key: key.into() })).await? {
+        match Calling::new(
+            self.keeper.clone(),
+            Ok(Command::Inspect { key: key.into() }),
+        )
+        .await?
+        {
             Value::Inspection(inspection) => Ok(*inspection),
             Value::Nothing | Value::Ticket(_) => unreachable!("an inspect gives an inspection"),
         }
@@ -205,14 +210,22 @@ impl Acquire {
     /// [`auto_extend`](Self::auto_extend). By default, the lease is 30 seconds and is renewed every
     /// 10 seconds while the ticket is held.
     pub fn lease(mut self, lease: Duration) -> Self {
-        set(&mut self.options.lease_ms, &mut self.error, positive_ms("the lease", lease));
+        set(
+            &mut self.options.lease_ms,
+            &mut self.error,
+            positive_ms("the lease", lease),
+        );
         self
     }
 
     /// Sets how long to wait for the key, rounded up to whole milliseconds. If the timeout is 0,
     /// the call does not wait. By default, and with `Duration::MAX`, there is no limit.
     pub fn wait_timeout(mut self, wait: Duration) -> Self {
-        set(&mut self.options.wait_ms, &mut self.error, timeout_ms("the wait timeout", wait, whole_ms));
+        set(
+            &mut self.options.wait_ms,
+            &mut self.error,
+            timeout_ms("the wait timeout", wait, whole_ms),
+        );
         self
     }
 
@@ -258,7 +271,10 @@ impl Acquire {
     ///
     /// Tasks and threads that `body` has spawned are not cancelled with it. To keep the key locked
     /// until such work ends, move a [`Ticket`] into the work instead.
-    pub async fn with_ticket<T, E, F>(self, body: impl FnOnce(TicketRef) -> F) -> std::result::Result<T, E>
+    pub async fn with_ticket<T, E, F>(
+        self,
+        body: impl FnOnce(TicketRef) -> F,
+    ) -> std::result::Result<T, E>
     where
         E: From<Error>,
         F: Future<Output = std::result::Result<T, E>>,
@@ -378,7 +394,11 @@ pub struct Adopt {
 impl Adopt {
     /// See [`Acquire::lease`].
     pub fn lease(mut self, lease: Duration) -> Self {
-        set(&mut self.options.lease_ms, &mut self.error, positive_ms("the lease", lease));
+        set(
+            &mut self.options.lease_ms,
+            &mut self.error,
+            positive_ms("the lease", lease),
+        );
         self
     }
 
@@ -396,7 +416,10 @@ impl IntoFuture for Adopt {
     fn into_future(self) -> Acquiring {
         let command = match self.error {
             Some(error) => Err(error),
-            None => Ok(Command::Adopt { reference: self.reference, options: self.options }),
+            None => Ok(Command::Adopt {
+                reference: self.reference,
+                options: self.options,
+            }),
         };
         Acquiring(Calling::new(self.keeper, command))
     }

@@ -47,7 +47,11 @@ mod tests {
     #[test]
     fn it_counts_suspended_time() {
         let text = std::fs::read_to_string("/proc/uptime").expect("the uptime");
-        let uptime: f64 = text.split(' ').next().and_then(|seconds| seconds.parse().ok()).expect("seconds");
+        let uptime: f64 = text
+            .split(' ')
+            .next()
+            .and_then(|seconds| seconds.parse().ok())
+            .expect("seconds");
         let difference = now_ns() as f64 / 1e9 - uptime;
         assert!((-0.1..60.0).contains(&difference), "{difference} s");
     }

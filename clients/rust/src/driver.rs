@@ -136,7 +136,10 @@ impl Driver {
         let (ending, running) = (RuntimeGuard(driver.clone()), TaskGuard::new(&driver));
         runtime.spawn(async move {
             let ending = ending;
-            ending.0.supervise(ending.0.clone().watch_time(serial)).await;
+            ending
+                .0
+                .supervise(ending.0.clone().watch_time(serial))
+                .await;
             drop(running);
             ending.0.tasks_ended().await; // The timer may have moved to a thread.
         });
@@ -161,7 +164,13 @@ impl Driver {
             over: false,
         };
         let lines = EventQueue::new(Box::new(log_line));
-        Arc::new(Self { transport, events, lines, inner: Mutex::new(inner), tasks: Tasks::default() })
+        Arc::new(Self {
+            transport,
+            events,
+            lines,
+            inner: Mutex::new(inner),
+            tasks: Tasks::default(),
+        })
     }
 
     /// Calls the core, then performs any actions that it requests. Every call that can produce such
@@ -171,11 +180,21 @@ impl Driver {
     }
 
     /// Like `enter`, for the client's own tasks.
-    pub(crate) fn enter_from_task<T>(self: &Arc<Self>, call: impl FnOnce(&mut Inner, i64) -> T) -> T {
+    pub(crate) fn enter_from_task<T>(
+        self: &Arc<Self>,
+        call: impl FnOnce(&mut Inner, i64) -> T,
+    ) -> T {
         self.enter_then(call, |runtime, level, text| match runtime {
             // A debug line that no subscriber wants isn't worth a thread.
-            Some(runtime) if level != Level::DEBUG || tracing::enabled!(target: "ticketing", Level::DEBUG) => {
-                self.lines.push((tracing::dispatcher::get_default(Dispatch::clone), level, text));
+            Some(runtime)
+                if level != Level::DEBUG
+                    || tracing::enabled!(target: "ticketing", Level::DEBUG) =>
+            {
+                self.lines.push((
+                    tracing::dispatcher::get_default(Dispatch::clone),
+                    level,
+                    text,
+                ));
                 self.lines.hand_out(runtime);
             }
             _ => log(level, &text),
@@ -192,14 +211,23 @@ impl Driver {
         let Inner { timer, core, .. } = &mut *inner;
         timer.count_stall(core, entered_ns);
         let result = call(&mut inner, entered_ns);
-        if let Inner { core, fake_server: Some(server), .. } = &mut *inner {
+        if let Inner {
+            core,
+            fake_server: Some(server),
+            ..
+        } = &mut *inner
+        {
             server.answer_all(core, now_ns());
         }
         inner.core.reap();
         let mut after = self.carry_out(&mut inner);
         if inner.core.has_output() {
             let serial = inner.core.serial();
-            after.wakers.extend(inner.connection_of(serial).and_then(|connection| connection.waker.take()));
+            after.wakers.extend(
+                inner
+                    .connection_of(serial)
+                    .and_then(|connection| connection.waker.take()),
+            );
         }
         after.wakers.extend(inner.timer_to_wake());
         if after.told || !after.log.is_empty() {
@@ -207,7 +235,10 @@ impl Driver {
         }
         drop(inner);
         after.wakers.into_iter().for_each(Waker::wake);
-        after.log.into_iter().for_each(|(level, text)| write(after.runtime.as_ref(), level, text));
+        after
+            .log
+            .into_iter()
+            .for_each(|(level, text)| write(after.runtime.as_ref(), level, text));
         if let (true, Some(events), Some(runtime)) = (after.told, &self.events, &after.runtime) {
             events.hand_out(runtime);
         }
@@ -223,16 +254,21 @@ impl Driver {
                 Effect::Lost(cell, loss) => after.wakers.extend(cell.settle(loss)),
                 Effect::Notify(event) => {
                     after.told = true;
-                    if let Some(warning) = self.events.as_ref().and_then(|events| events.push(event)) {
+                    if let Some(warning) =
+                        self.events.as_ref().and_then(|events| events.push(event))
+                    {
                         after.log.push((Level::WARN, warning));
                     }
                 }
                 Effect::Log(level, text) => after.log.push((level, text)),
                 Effect::Connect { serial, attempt } => {
                     inner.timer.armed_ns = NEVER; // The timer sleeps less during an attempt.
-                    inner
-                        .connections
-                        .extend(inner.runtime.as_ref().map(|runtime| self.connect(runtime, serial, attempt)));
+                    inner.connections.extend(
+                        inner
+                            .runtime
+                            .as_ref()
+                            .map(|runtime| self.connect(runtime, serial, attempt)),
+                    );
                 }
                 Effect::Send { serial, data } => {
                     if let Some(connection) = inner.connection_of(serial) {
@@ -240,7 +276,10 @@ impl Driver {
                         after.wakers.extend(connection.waker.take());
                     }
                 }
-                Effect::Disconnect { serial } => inner.remove(serial).iter().for_each(|gone| gone.abort.abort()),
+                Effect::Disconnect { serial } => inner
+                    .remove(serial)
+                    .iter()
+                    .for_each(|gone| gone.abort.abort()),
                 Effect::Closed => {
                     inner.over = true;
                     if let Some(events) = &self.events {
@@ -258,7 +297,11 @@ impl Driver {
         let mut task = std::pin::pin!(task);
         poll_fn(|cx| {
             catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))).unwrap_or_else(|_| {
-                self.enter_from_task(|inner, now_ns| inner.core.abort("a task of the client has panicked", now_ns));
+                self.enter_from_task(|inner, now_ns| {
+                    inner
+                        .core
+                        .abort("a task of the client has panicked", now_ns)
+                });
                 Poll::Ready(())
             })
         })
@@ -286,11 +329,20 @@ impl Driver {
         let task = runtime.spawn(async move {
             let _guard = guard;
             match name_to_resolve(&attempt) {
-                Some((host, port)) => driver.supervise(driver.clone().look_up(serial, host, port)).await,
+                Some((host, port)) => {
+                    driver
+                        .supervise(driver.clone().look_up(serial, host, port))
+                        .await
+                }
                 None => driver.supervise(driver.clone().run(serial, &attempt)).await,
             }
         });
-        Connection { serial, waker: None, hello: Vec::new(), abort: task.abort_handle() }
+        Connection {
+            serial,
+            waker: None,
+            hello: Vec::new(),
+            abort: task.abort_handle(),
+        }
     }
 
     async fn look_up(self: Arc<Self>, serial: u64, host: &str, port: u16) {
@@ -326,7 +378,10 @@ impl Driver {
         let mut pump = Pump::new(self.clone(), serial, stream);
         if let Some(error) = poll_fn(|cx| pump.poll(cx)).await {
             let error = if !pump.heard && self.transport.speaks_tls() {
-                let text = format!("{} (if it asks for a certificate, give one in option tls)", why(&error));
+                let text = format!(
+                    "{} (if it asks for a certificate, give one in option tls)",
+                    why(&error)
+                );
                 Error::new(Kind::Connection, text).because(error)
             } else {
                 broken(error)
@@ -339,7 +394,9 @@ impl Driver {
     /// more. Returns whether the connection is still needed.
     pub(crate) fn take_output(&self, serial: u64, output: &mut Vec<u8>, waker: &Waker) -> bool {
         let mut inner = lock(&self.inner);
-        let Some(connection) = inner.connection_of(serial) else { return false };
+        let Some(connection) = inner.connection_of(serial) else {
+            return false;
+        };
         connection.waker = Some(waker.clone());
         output.append(&mut connection.hello);
         if serial == inner.core.serial() && inner.core.has_output() {
@@ -362,11 +419,16 @@ impl Driver {
 
 impl Inner {
     fn connection_of(&mut self, serial: u64) -> Option<&mut Connection> {
-        self.connections.iter_mut().find(|connection| connection.serial == serial)
+        self.connections
+            .iter_mut()
+            .find(|connection| connection.serial == serial)
     }
 
     fn remove(&mut self, serial: u64) -> Option<Connection> {
-        let at = self.connections.iter().position(|connection| connection.serial == serial)?;
+        let at = self
+            .connections
+            .iter()
+            .position(|connection| connection.serial == serial)?;
         Some(self.connections.remove(at))
     }
 }

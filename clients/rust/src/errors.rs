@@ -126,7 +126,13 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     pub(crate) fn new(kind: Kind, text: impl Into<String>) -> Self {
-        Self::from_inner(Inner { kind, reason: None, late: false, text: text.into(), cause: None })
+        Self::from_inner(Inner {
+            kind,
+            reason: None,
+            late: false,
+            text: text.into(),
+            cause: None,
+        })
     }
 
     pub(crate) fn invalid(text: impl Into<String>) -> Self {
@@ -134,16 +140,30 @@ impl Error {
     }
 
     pub(crate) fn lost(reason: LostReason, text: impl Into<String>) -> Self {
-        Self::from_inner(Inner { kind: Kind::Lost, reason: Some(reason), late: false, text: text.into(), cause: None })
+        Self::from_inner(Inner {
+            kind: Kind::Lost,
+            reason: Some(reason),
+            late: false,
+            text: text.into(),
+            cause: None,
+        })
     }
 
     /// Creates a `connection` error for a call that timed out waiting for a reply.
     pub(crate) fn no_answer(text: impl Into<String>) -> Self {
-        Self::from_inner(Inner { kind: Kind::Connection, reason: None, late: true, text: text.into(), cause: None })
+        Self::from_inner(Inner {
+            kind: Kind::Connection,
+            reason: None,
+            late: true,
+            text: text.into(),
+            cause: None,
+        })
     }
 
     fn from_inner(inner: Inner) -> Self {
-        Self { inner: Arc::new(inner) }
+        Self {
+            inner: Arc::new(inner),
+        }
     }
 
     /// Attaches a cause to a newly created error.

@@ -111,8 +111,17 @@ struct Waiting<T> {
 
 impl<T: Send + 'static> EventQueue<T> {
     pub(crate) fn new(hook: Hook<T>) -> Arc<Self> {
-        let waiting = Waiting { events: VecDeque::new(), running: false, failed_starts: 0, warned: false, until: None };
-        Arc::new(Self { hook, waiting: Mutex::new(waiting) })
+        let waiting = Waiting {
+            events: VecDeque::new(),
+            running: false,
+            failed_starts: 0,
+            warned: false,
+            until: None,
+        };
+        Arc::new(Self {
+            hook,
+            waiting: Mutex::new(waiting),
+        })
     }
 
     /// Queues an event, or drops it if the queue is full. The first time it drops an event, this
@@ -124,7 +133,11 @@ impl<T: Send + 'static> EventQueue<T> {
             return None;
         }
         let warned = std::mem::replace(&mut waiting.warned, true);
-        (!warned).then(|| format!("the event hook is too slow: {WAITING_MAX} events are queued; dropping new ones"))
+        (!warned).then(|| {
+            format!(
+                "the event hook is too slow: {WAITING_MAX} events are queued; dropping new ones"
+            )
+        })
     }
 
     /// Called when the client closes. Events that have not been delivered by the given deadline are
@@ -178,16 +191,28 @@ mod tests {
     #[test]
     fn a_hook_that_hangs_does_not_use_up_the_memory() {
         let (tell, told) = std::sync::mpsc::channel();
-        let queue = EventQueue::new(Box::new(move |event: &Event| tell.send(event.clone()).expect("a receiver")));
-        let event = |number: usize| Event::Connected { address: number.to_string() };
+        let queue = EventQueue::new(Box::new(move |event: &Event| {
+            tell.send(event.clone()).expect("a receiver")
+        }));
+        let event = |number: usize| Event::Connected {
+            address: number.to_string(),
+        };
         assert!((0..WAITING_MAX).all(|number| queue.push(event(number)).is_none()));
-        assert!(queue.push(event(WAITING_MAX)).is_some_and(|warning| warning.contains("65536 events are")));
-        assert!(queue.push(event(WAITING_MAX)).is_none(), "one warning is enough");
+        assert!(queue
+            .push(event(WAITING_MAX))
+            .is_some_and(|warning| warning.contains("65536 events are")));
+        assert!(
+            queue.push(event(WAITING_MAX)).is_none(),
+            "one warning is enough"
+        );
         while queue.call_hook() {}
         let seen: Vec<Event> = told.try_iter().collect();
         assert!(seen.len() == WAITING_MAX && seen[7] == event(7));
         assert!(queue.push(event(0)).is_none());
         queue.close(Instant::now());
-        assert!(!queue.call_hook() && told.try_recv().is_err(), "a closed client leaves no thread behind");
+        assert!(
+            !queue.call_hook() && told.try_recv().is_err(),
+            "a closed client leaves no thread behind"
+        );
     }
 }

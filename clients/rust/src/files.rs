@@ -21,7 +21,12 @@ pub(crate) struct File {
 impl File {
     pub(crate) fn read(what: &'static str, path: &Path) -> Result<Self> {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.into()); // The program may change its directory.
-        let mut file = Self { what, is_regular: path.is_file(), path, content: Vec::new() };
+        let mut file = Self {
+            what,
+            is_regular: path.is_file(),
+            path,
+            content: Vec::new(),
+        };
         file.content = file.load()?;
         Ok(file)
     }
@@ -31,7 +36,9 @@ impl File {
             return Ok(());
         }
         if self.path.metadata().is_ok_and(|now| !now.is_file()) {
-            return Err(Error::invalid(format!("{self} is no longer a regular file")));
+            return Err(Error::invalid(format!(
+                "{self} is no longer a regular file"
+            )));
             // Opening a pipe may block.
         }
         self.content = self.load()?;
@@ -40,12 +47,19 @@ impl File {
 
     fn load(&self) -> Result<Vec<u8>> {
         let mut content = Vec::new();
-        match std::fs::File::open(&self.path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)) {
+        match std::fs::File::open(&self.path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content))
+        {
             Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(content),
             Ok(_) => Err(Error::invalid(format!("{self} is larger than 1 MiB"))),
             Err(error) => {
-                let hint = unexpanded_hint(&self.path).filter(|_| error.kind() == ErrorKind::NotFound);
-                Err(Error::invalid(format!("{self} can't be read: {error}{}", hint.unwrap_or_default())).because(error))
+                let hint =
+                    unexpanded_hint(&self.path).filter(|_| error.kind() == ErrorKind::NotFound);
+                Err(Error::invalid(format!(
+                    "{self} can't be read: {error}{}",
+                    hint.unwrap_or_default()
+                ))
+                .because(error))
             }
         }
     }
@@ -54,9 +68,16 @@ impl File {
 /// Returns advice for a missing file, if its path has `~` or `$HOME`.
 fn unexpanded_hint(path: &Path) -> Option<String> {
     let mut parts = path.iter();
-    let word = parts.find_map(|part| part.to_str().filter(|part| ["~", "$HOME", "${HOME}"].contains(part)))?;
-    let full = PathBuf::from(variable("HOME").unwrap_or_else(|| "/home/USER".into())).join(parts.as_path());
-    Some(format!("; nothing expanded {word}, so write the full path, such as {}", full.display()))
+    let word = parts.find_map(|part| {
+        part.to_str()
+            .filter(|part| ["~", "$HOME", "${HOME}"].contains(part))
+    })?;
+    let full = PathBuf::from(variable("HOME").unwrap_or_else(|| "/home/USER".into()))
+        .join(parts.as_path());
+    Some(format!(
+        "; nothing expanded {word}, so write the full path, such as {}",
+        full.display()
+    ))
 }
 
 impl std::fmt::Display for File {
@@ -76,8 +97,16 @@ pub(crate) struct LastGood<T> {
 }
 
 impl<T: Clone> LastGood<T> {
-    pub(crate) fn new(files: Vec<File>, parse: impl Fn(&[File]) -> Result<T> + Send + 'static) -> Result<Self> {
-        Ok(Self { value: parse(&files)?, files, parse: Box::new(parse), warned: false })
+    pub(crate) fn new(
+        files: Vec<File>,
+        parse: impl Fn(&[File]) -> Result<T> + Send + 'static,
+    ) -> Result<Self> {
+        Ok(Self {
+            value: parse(&files)?,
+            files,
+            parse: Box::new(parse),
+            warned: false,
+        })
     }
 
     pub(crate) fn value(&self) -> T {
@@ -88,7 +117,10 @@ impl<T: Clone> LastGood<T> {
     /// which `what` names the value.
     pub(crate) fn refresh(&mut self, what: &str) -> (T, Option<String>) {
         let mut files = self.files.clone();
-        let mut faults: Vec<Error> = files.iter_mut().filter_map(|file| file.read_again().err()).collect();
+        let mut faults: Vec<Error> = files
+            .iter_mut()
+            .filter_map(|file| file.read_again().err())
+            .collect();
         // A key that can no longer be read must not keep the client from using a renewed CA file.
         if files != self.files {
             match (self.parse)(&files) {
@@ -98,7 +130,10 @@ impl<T: Clone> LastGood<T> {
         }
         let warned = std::mem::replace(&mut self.warned, !faults.is_empty());
         let warning = faults.first().filter(|_| !warned);
-        (self.value(), warning.map(|fault| format!("{fault}; the client keeps the {what} that it read last")))
+        (
+            self.value(),
+            warning.map(|fault| format!("{fault}; the client keeps the {what} that it read last")),
+        )
     }
 }
 
@@ -114,15 +149,27 @@ mod tests {
     /// REQ-URL-SECRETAGAIN REQ-TLS-REREAD
     #[test]
     fn unusable_files_cause_one_warning_until_they_are_usable_again() -> Result<()> {
-        let paths = ["a", "b"].map(|name| std::env::temp_dir().join(format!("ticketing-{}{name}", std::process::id())));
-        let write = |at: usize, content: &[u8]| std::fs::write(&paths[at], content).expect("a file");
+        let paths = ["a", "b"].map(|name| {
+            std::env::temp_dir().join(format!("ticketing-{}{name}", std::process::id()))
+        });
+        let write =
+            |at: usize, content: &[u8]| std::fs::write(&paths[at], content).expect("a file");
         write(0, b"a");
         write(1, b"b");
-        let mut files = LastGood::new(vec![File::read("a", &paths[0])?, File::read("b", &paths[1])?], joined)?;
+        let mut files = LastGood::new(
+            vec![File::read("a", &paths[0])?, File::read("b", &paths[1])?],
+            joined,
+        )?;
         let mut expect = |content: &str, fault: Option<&str>| {
             let (value, warning) = files.refresh("text");
-            assert_eq!((&*value, warning.is_some()), (content, fault.is_some()), "{warning:?}");
-            assert!(warning.unwrap_or_default().contains(fault.unwrap_or_default()));
+            assert_eq!(
+                (&*value, warning.is_some()),
+                (content, fault.is_some()),
+                "{warning:?}"
+            );
+            assert!(warning
+                .unwrap_or_default()
+                .contains(fault.unwrap_or_default()));
         };
         write(0, b"\xff");
         expect("ab", Some("rubbish"));
@@ -144,11 +191,21 @@ mod tests {
     fn a_pipe_is_read_only_once() -> Result<()> {
         use std::os::fd::AsRawFd;
         use std::process::{Command, Stdio};
-        let mut echo = Command::new("echo").arg("once").stdout(Stdio::piped()).spawn().expect("echo");
-        let path = format!("/dev/fd/{}", echo.stdout.as_ref().expect("a pipe").as_raw_fd());
+        let mut echo = Command::new("echo")
+            .arg("once")
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("echo");
+        let path = format!(
+            "/dev/fd/{}",
+            echo.stdout.as_ref().expect("a pipe").as_raw_fd()
+        );
         let files = File::read("a pipe", path.as_ref());
         echo.wait().expect("its end");
-        assert_eq!(LastGood::new(vec![files?], joined)?.refresh("text"), ("once\n".into(), None));
+        assert_eq!(
+            LastGood::new(vec![files?], joined)?.refresh("text"),
+            ("once\n".into(), None)
+        );
         Ok(())
     }
 }

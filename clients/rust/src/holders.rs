@@ -45,7 +45,11 @@ impl Holder {
             shared,
             remaining: Duration::from_millis(u64::from(entry.remaining_ms)),
             label: entry.label.to_owned(),
-            name: entry.label.rsplit_once(';').map_or(entry.label, |(name, _)| name).to_owned(),
+            name: entry
+                .label
+                .rsplit_once(';')
+                .map_or(entry.label, |(name, _)| name)
+                .to_owned(),
         }
     }
 }

@@ -3,7 +3,9 @@
 use crate::blocking;
 use crate::call::{nothing, Calling, Keeper};
 use crate::client::Client;
-use crate::core::arguments::{check_prefix, check_secret, positive_ms, timeout_ms, whole_ms, AcquireOptions};
+use crate::core::arguments::{
+    check_prefix, check_secret, positive_ms, timeout_ms, whole_ms, AcquireOptions,
+};
 use crate::core::labels::{decode_name, Labels};
 use crate::core::urls::Target;
 use crate::core::{Command, Core, Settings};
@@ -236,8 +238,9 @@ impl Builder {
     ///
     /// Fails with [`Kind::InvalidArgument`] if an option is invalid or there is no current runtime.
     pub fn connect_lazy(self) -> Result<Client> {
-        let runtime = tokio::runtime::Handle::try_current()
-            .map_err(|_| Error::invalid("there is no tokio runtime here: use blocking::Client, or enter one"))?;
+        let runtime = tokio::runtime::Handle::try_current().map_err(|_| {
+            Error::invalid("there is no tokio runtime here: use blocking::Client, or enter one")
+        })?;
         Ok(Client::new(Arc::new(self.start(runtime)?)))
     }
 
@@ -258,24 +261,35 @@ impl Builder {
         if let Some(error) = self.error {
             return Err(error);
         }
-        let url = self.url.filter(|url| !url.trim().is_empty()).or_else(|| variable("TICKETING_URL"));
+        let url = self
+            .url
+            .filter(|url| !url.trim().is_empty())
+            .or_else(|| variable("TICKETING_URL"));
         let target = url.map_or_else(|| Ok(Target::here()), |url| Target::parse(&url))?;
         let secret_source = secret_source(self.secret.is_some());
         let (secret, secret_file) = secret_of(self.secret)?;
         check_secret(&secret)?;
-        let fingerprint = self.fingerprint.map(|bytes| fingerprint_of(&bytes)).transpose()?;
+        let fingerprint = self
+            .fingerprint
+            .map(|bytes| fingerprint_of(&bytes))
+            .transpose()?;
         let labels = labels_of(self.label, self.name)?;
         let (mut id, mut seed) = ([0; 8], [0; 16]);
         getrandom::fill(&mut id)
             .and_then(|()| getrandom::fill(&mut seed))
-            .map_err(|error| Error::new(Kind::Connection, "the system can't provide random numbers").because(error))?;
+            .map_err(|error| {
+                Error::new(Kind::Connection, "the system can't provide random numbers")
+                    .because(error)
+            })?;
         let transport = Transport {
             secret_file: secret_file.map(Mutex::new),
             #[cfg(feature = "tls-no-provider")]
             tls: Connector::new(target.tls, self.tls)?,
         };
         if target.tls && !transport.speaks_tls() {
-            return Err(Error::invalid("the URL uses ticketings://, but this build lacks the feature `tls`"));
+            return Err(Error::invalid(
+                "the URL uses ticketings://, but this build lacks the feature `tls`",
+            ));
         }
         let settings = Settings {
             endpoints: target.endpoints,
@@ -293,31 +307,40 @@ impl Builder {
             observed: self.on_event.is_some(),
         };
         let events = self.on_event.map(EventQueue::new);
-        Ok(Keeper { driver: Driver::start(runtime, Core::new(settings), transport, events) })
+        Ok(Keeper {
+            driver: Driver::start(runtime, Core::new(settings), transport, events),
+        })
     }
 }
 
 fn fingerprint_of(bytes: &[u8]) -> Result<[u8; FINGERPRINT_BYTES]> {
     bytes.try_into().map_err(|_| {
-        Error::invalid(format!("the fingerprint has {} bytes: it must have {FINGERPRINT_BYTES}", bytes.len()))
+        Error::invalid(format!(
+            "the fingerprint has {} bytes: it must have {FINGERPRINT_BYTES}",
+            bytes.len()
+        ))
     })
 }
 
 /// Reads an environment variable without the white space around it, substituting the replacement
 /// character for any invalid Unicode. An empty variable counts as unset.
 pub(crate) fn variable(name: &str) -> Option<String> {
-    Some(std::env::var_os(name)?.to_string_lossy().trim().to_owned()).filter(|value| !value.is_empty())
+    Some(std::env::var_os(name)?.to_string_lossy().trim().to_owned())
+        .filter(|value| !value.is_empty())
 }
 
 fn secret_variable() -> Option<Vec<u8>> {
-    Some(std::env::var_os("TICKETING_SECRET")?.into_encoded_bytes()).filter(|secret| !secret.is_empty())
+    Some(std::env::var_os("TICKETING_SECRET")?.into_encoded_bytes())
+        .filter(|secret| !secret.is_empty())
 }
 
 /// Returns where [`secret_of`] takes the secret from, as an error says it.
 fn secret_source(is_given: bool) -> String {
     match variable("TICKETING_SECRET_FILE") {
         _ if is_given => "the option secret, not from TICKETING_SECRET or a file".into(),
-        Some(_) if secret_variable().is_some() => "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE".into(),
+        Some(_) if secret_variable().is_some() => {
+            "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE".into()
+        }
         Some(path) => format!("TICKETING_SECRET_FILE {path}"),
         None => "TICKETING_SECRET".into(),
     }
@@ -328,24 +351,44 @@ fn secret_of(given: Option<Vec<u8>>) -> Result<(Vec<u8>, Option<SecretFile>)> {
     if let Some(secret) = given.or_else(secret_variable) {
         return Ok((secret, None));
     }
-    let file = variable("TICKETING_SECRET_FILE").map(|path| secret_file::read(path.as_ref())).transpose()?;
-    Ok((file.as_ref().map(SecretFile::value).unwrap_or_default(), file))
+    let file = variable("TICKETING_SECRET_FILE")
+        .map(|path| secret_file::read(path.as_ref()))
+        .transpose()?;
+    Ok((
+        file.as_ref().map(SecretFile::value).unwrap_or_default(),
+        file,
+    ))
 }
 
 fn labels_of(label: Option<String>, name: Option<String>) -> Result<Labels> {
     if let Some(label) = label {
         return Labels::explicit(label);
     }
-    let from_environment = || Some(decode_name(std::env::var_os("TICKETING_NAME")?.as_encoded_bytes()).trim().into());
-    let name = name.or_else(from_environment).filter(|name| !name.is_empty());
-    Ok(Labels::from_name(&name.unwrap_or_else(|| format!("{}:{}", host_name(), std::process::id()))))
+    let from_environment = || {
+        Some(
+            decode_name(std::env::var_os("TICKETING_NAME")?.as_encoded_bytes())
+                .trim()
+                .into(),
+        )
+    };
+    let name = name
+        .or_else(from_environment)
+        .filter(|name| !name.is_empty());
+    Ok(Labels::from_name(&name.unwrap_or_else(|| {
+        format!("{}:{}", host_name(), std::process::id())
+    })))
 }
 
 /// Reads the host name from `/proc` or the environment. Returns "unknown" if neither provides it.
 fn host_name() -> String {
     let from_kernel = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    let name = from_kernel.ok().or_else(|| variable("HOSTNAME")).or_else(|| variable("COMPUTERNAME"));
-    name.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).unwrap_or_else(|| "unknown".into())
+    let name = from_kernel
+        .ok()
+        .or_else(|| variable("HOSTNAME"))
+        .or_else(|| variable("COMPUTERNAME"));
+    name.map(|name| name.trim().to_owned())
+        .filter(|name| !name.is_empty())
+        .unwrap_or_else(|| "unknown".into())
 }
 
 /// Returns the wait timeout value that means "no limit".
@@ -356,7 +399,9 @@ pub(crate) fn forever() -> Option<u32> {
 impl std::fmt::Debug for Builder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // Leave out the secret. Leave out the URL too, because it may contain a password.
-        f.debug_struct("Builder").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Builder")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }
 

@@ -103,7 +103,8 @@ impl Pump {
     /// Passes the received bytes up to `end` to the core.
     fn hand_on(&mut self, end: usize) {
         let data = &self.buffer[self.unread.start..end];
-        self.driver.enter_from_task(|inner, now_ns| inner.core.receive(self.serial, data, now_ns));
+        self.driver
+            .enter_from_task(|inner, now_ns| inner.core.receive(self.serial, data, now_ns));
         self.unread.start = end;
     }
 
@@ -122,7 +123,8 @@ impl Pump {
         if self.output.capacity() > KEPT_BYTES {
             self.output = Vec::new();
         }
-        self.driver.take_output(self.serial, &mut self.output, cx.waker())
+        self.driver
+            .take_output(self.serial, &mut self.output, cx.waker())
     }
 
     /// Writes as much buffered output as the stream accepts. Returns whether any bytes were

@@ -39,9 +39,13 @@ const LEASE_MS: u32 = 86_400_000;
 /// # Panics
 ///
 /// Panics if a real client would reject the keys.
-pub fn fake_ticket<K: Into<Vec<u8>>>(token: u64, keys: impl IntoIterator<Item = K>) -> (Ticket, impl Fn()) {
+pub fn fake_ticket<K: Into<Vec<u8>>>(
+    token: u64,
+    keys: impl IntoIterator<Item = K>,
+) -> (Ticket, impl Fn()) {
     let fake = FakeClient::starting_at(token);
-    let ticket = blocking::wait(fake.client.acquire_set(keys).into_future()).expect("the keys must be valid");
+    let ticket = blocking::wait(fake.client.acquire_set(keys).into_future())
+        .expect("the keys must be valid");
     let key = ticket.key().to_vec();
     let lose = move || fake.lose(&key);
     (ticket, lose)
@@ -66,7 +70,11 @@ impl FakeClient {
 
     fn starting_at(next_token: u64) -> Self {
         let labels = Labels::from_name("fake");
-        let server = FakeServer { holders: HashMap::new(), next_token, label: labels.text.clone() };
+        let server = FakeServer {
+            holders: HashMap::new(),
+            next_token,
+            label: labels.text.clone(),
+        };
         let settings = Settings {
             endpoints: Vec::new(),
             client_id: 0,
@@ -87,7 +95,9 @@ impl FakeClient {
             inner.core.pretend_ready();
             inner.fake_server = Some(server);
         });
-        Self { client: Client::new(Arc::new(Keeper { driver })) }
+        Self {
+            client: Client::new(Arc::new(Keeper { driver })),
+        }
     }
 
     /// Returns the client to pass to the code under test.
@@ -106,7 +116,9 @@ impl FakeClient {
     /// the key is free.
     pub fn lose(&self, key: impl AsRef<[u8]>) {
         self.client.keeper().driver.enter(|inner, _| {
-            let Some(server) = &mut inner.fake_server else { return };
+            let Some(server) = &mut inner.fake_server else {
+                return;
+            };
             for FakeHolder { token, .. } in server.holders_of(key.as_ref()).to_vec() {
                 server.free(token);
                 inner.core.ticket_dropped(token, LostReason::Operator);
@@ -153,11 +165,22 @@ impl FakeServer {
         let ends_ns = now_ns + i64::from(request.lease_ms) * NS_PER_MS;
         match (request.op, request.ticket) {
             _ if request.is_acquire() && !self.has_room_for(request) => {
-                let kind = if request.wait_ms == WAIT_MS_TRY { Kind::Held } else { Kind::Timeout };
-                core.fail(handle, Error::new(kind, format!("{} is held", quoted(&request.keys))));
+                let kind = if request.wait_ms == WAIT_MS_TRY {
+                    Kind::Held
+                } else {
+                    Kind::Timeout
+                };
+                core.fail(
+                    handle,
+                    Error::new(kind, format!("{} is held", quoted(&request.keys))),
+                );
             }
             _ if request.is_acquire() => {
-                let holder = FakeHolder { token: self.next_token, limit: request.limit, ends_ns };
+                let holder = FakeHolder {
+                    token: self.next_token,
+                    limit: request.limit,
+                    ends_ns,
+                };
                 for key in request.keys.iter() {
                     self.holders.entry(key.clone()).or_default().push(holder);
                 }
@@ -172,11 +195,19 @@ impl FakeServer {
                 self.extend(core.tickets[ticket].token, ends_ns);
                 core.extend_answered(handle, request.lease_ms, now_ns);
             }
-            (OP_EXTEND, None) if self.holders_of(&request.keys[0]).iter().any(|held| held.token == request.token) => {
+            (OP_EXTEND, None)
+                if self
+                    .holders_of(&request.keys[0])
+                    .iter()
+                    .any(|held| held.token == request.token) =>
+            {
                 self.extend(request.token, ends_ns);
                 core.adopted(handle, request.lease_ms, now_ns);
             }
-            (OP_EXTEND, None) => core.fail(handle, Error::new(Kind::NotHeld, "no ticket has this reference")),
+            (OP_EXTEND, None) => core.fail(
+                handle,
+                Error::new(Kind::NotHeld, "no ticket has this reference"),
+            ),
             (OP_INSPECT, _) => {
                 let inspection = self.inspect(&request.keys[0], now_ns);
                 core.settle(handle, Ok(Value::Inspection(Box::new(inspection))));
@@ -191,23 +222,51 @@ impl FakeServer {
 
     /// Returns whether the request's limit and every holder's limit allow one more holder.
     fn has_room_for(&self, request: &Request) -> bool {
-        request.keys.iter().map(|key| self.holders_of(key)).all(|holders| {
-            let mut limits = holders.iter().map(|holder| holder.limit).chain([request.limit]);
-            limits.all(|limit| limit == HOLDER_LIMIT_SHARED || holders.len() < usize::from(limit))
-        })
+        request
+            .keys
+            .iter()
+            .map(|key| self.holders_of(key))
+            .all(|holders| {
+                let mut limits = holders
+                    .iter()
+                    .map(|holder| holder.limit)
+                    .chain([request.limit]);
+                limits
+                    .all(|limit| limit == HOLDER_LIMIT_SHARED || holders.len() < usize::from(limit))
+            })
     }
 
     fn inspect(&self, key: &[u8], now_ns: i64) -> Inspection {
         let holders = self.holders_of(key);
-        let listed = holders.iter().take(INSPECT_HOLDERS_MAX).map(|&FakeHolder { token, limit, ends_ns }| {
-            let remaining_ms = u32::try_from((ends_ns - now_ns) / NS_PER_MS).unwrap_or(0);
-            Holder::new(&HolderEntry { token, limit, remaining_ms, label: &self.label })
-        });
-        Inspection { holders: listed.collect(), holder_count: holders.len(), ..Inspection::default() }
+        let listed = holders.iter().take(INSPECT_HOLDERS_MAX).map(
+            |&FakeHolder {
+                 token,
+                 limit,
+                 ends_ns,
+             }| {
+                let remaining_ms = u32::try_from((ends_ns - now_ns) / NS_PER_MS).unwrap_or(0);
+                Holder::new(&HolderEntry {
+                    token,
+                    limit,
+                    remaining_ms,
+                    label: &self.label,
+                })
+            },
+        );
+        Inspection {
+            holders: listed.collect(),
+            holder_count: holders.len(),
+            ..Inspection::default()
+        }
     }
 
     fn extend(&mut self, token: u64, ends_ns: i64) {
-        for holder in self.holders.values_mut().flatten().filter(|holder| holder.token == token) {
+        for holder in self
+            .holders
+            .values_mut()
+            .flatten()
+            .filter(|holder| holder.token == token)
+        {
             holder.ends_ns = holder.ends_ns.max(ends_ns);
         }
     }

@@ -62,13 +62,20 @@ struct Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.keeper.driver.enter(|inner, _| inner.core.let_go(self.grant.ticket));
+        self.keeper
+            .driver
+            .enter(|inner, _| inner.core.let_go(self.grant.ticket));
     }
 }
 
 impl Ticket {
     pub(crate) fn new(keeper: Arc<Keeper>, grant: Grant) -> Self {
-        Self { handle: TicketRef { shared: Arc::new(Shared { keeper, grant }) }, is_released: false }
+        Self {
+            handle: TicketRef {
+                shared: Arc::new(Shared { keeper, grant }),
+            },
+            is_released: false,
+        }
     }
 
     /// Returns a handle to this ticket that other tasks can use.
@@ -110,7 +117,10 @@ impl Drop for Ticket {
             return;
         }
         let shared = &self.handle.shared;
-        shared.keeper.driver.enter_to_drop(|core, now_ns| core.drop_ticket(shared.grant.ticket, now_ns));
+        shared
+            .keeper
+            .driver
+            .enter_to_drop(|core, now_ns| core.drop_ticket(shared.grant.ticket, now_ns));
     }
 }
 
@@ -162,7 +172,8 @@ impl TicketRef {
     /// it did before. [`remaining`](Self::remaining) always accounts for time spent suspended.
     #[must_use]
     pub fn expires_at(&self) -> Instant {
-        let left_ns = self.enter(|inner, now_ns| inner.core.expires_ns(self.shared.grant.ticket) - now_ns);
+        let left_ns =
+            self.enter(|inner, now_ns| inner.core.expires_ns(self.shared.grant.ticket) - now_ns);
         let left = Duration::from_nanos(left_ns.unsigned_abs());
         let now = Instant::now();
         if left_ns < 0 {
@@ -176,7 +187,8 @@ impl TicketRef {
     /// held.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        let left_ns = self.enter(|inner, now_ns| inner.core.remaining_ns(self.shared.grant.ticket, now_ns));
+        let left_ns =
+            self.enter(|inner, now_ns| inner.core.remaining_ns(self.shared.grant.ticket, now_ns));
         Duration::from_nanos(u64::try_from(left_ns).unwrap_or(0))
     }
 
@@ -200,12 +212,18 @@ impl TicketRef {
     #[must_use = "futures do nothing unless they are awaited"]
     pub fn lost(&self) -> Lost {
         self.enter(|inner, now_ns| inner.core.lose_if_over(self.shared.grant.ticket, now_ns));
-        Lost { loss: self.shared.grant.loss.clone(), place: None }
+        Lost {
+            loss: self.shared.grant.loss.clone(),
+            place: None,
+        }
     }
 
     /// Releases the ticket, like [`Ticket::release`]. Repeated calls return the same result.
     pub async fn release(&self) -> Result<()> {
-        nothing(self.calling(Ok(Command::Release { ticket: self.shared.grant.ticket }))).await
+        nothing(self.calling(Ok(Command::Release {
+            ticket: self.shared.grant.ticket,
+        })))
+        .await
     }
 
     /// Extends the ticket so that it lasts for at least `lease` from now. Pass `None` to use the
@@ -217,7 +235,10 @@ impl TicketRef {
     /// calls for the same ticket run one at a time. If the future is dropped, the extension may or
     /// may not have taken effect.
     pub async fn extend(&self, lease: impl Into<Option<Duration>>) -> Result<()> {
-        let lease_ms = lease.into().map(|lease| positive_ms("the lease", lease)).transpose();
+        let lease_ms = lease
+            .into()
+            .map(|lease| positive_ms("the lease", lease))
+            .transpose();
         let ticket = self.shared.grant.ticket;
         nothing(self.calling(lease_ms.map(|lease_ms| Command::Extend { ticket, lease_ms }))).await
     }
@@ -238,8 +259,15 @@ impl TicketRef {
 
 impl std::fmt::Debug for TicketRef {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let keys: Vec<String> = self.keys().iter().map(|key| key.escape_ascii().to_string()).collect();
-        f.debug_struct("Ticket").field("keys", &keys).field("token", &self.token()).finish_non_exhaustive()
+        let keys: Vec<String> = self
+            .keys()
+            .iter()
+            .map(|key| key.escape_ascii().to_string())
+            .collect();
+        f.debug_struct("Ticket")
+            .field("keys", &keys)
+            .field("token", &self.token())
+            .finish_non_exhaustive()
     }
 }
 
@@ -268,7 +296,10 @@ impl Drop for Lost {
 }
 
 /// Runs `body` while holding the ticket, then releases the ticket.
-pub(crate) async fn scope<T, E, F>(ticket: Ticket, body: impl FnOnce(TicketRef) -> F) -> std::result::Result<T, E>
+pub(crate) async fn scope<T, E, F>(
+    ticket: Ticket,
+    body: impl FnOnce(TicketRef) -> F,
+) -> std::result::Result<T, E>
 where
     E: From<Error>,
     F: Future<Output = std::result::Result<T, E>>,

@@ -51,7 +51,11 @@ impl Tls {
     }
 
     /// Sets the client's certificate chain (PEM) and private key (unencrypted PEM).
-    pub fn client_cert(mut self, cert_file: impl Into<PathBuf>, key_file: impl Into<PathBuf>) -> Self {
+    pub fn client_cert(
+        mut self,
+        cert_file: impl Into<PathBuf>,
+        key_file: impl Into<PathBuf>,
+    ) -> Self {
         self.client_cert = Some((cert_file.into(), key_file.into()));
         self
     }
@@ -70,52 +74,81 @@ impl Tls {
     }
 
     fn connector(self) -> Result<Connector> {
-        let name = self.server_name.as_deref().map(str::trim).filter(|name| !name.is_empty());
+        let name = self
+            .server_name
+            .as_deref()
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
         let server_name = name.map(parse_name).transpose()?;
         let config = match self.config {
             Some(config) => LastGood::new(Vec::new(), move |_| Ok(config.clone()))?,
             None => self.read_files()?,
         };
-        Ok(Connector { config: Mutex::new(config), server_name })
+        Ok(Connector {
+            config: Mutex::new(config),
+            server_name,
+        })
     }
 
     fn read_files(self) -> Result<LastGood<Arc<ClientConfig>>> {
         let path = |given: Option<PathBuf>, name: &str| {
-            given.filter(|path| !path.as_os_str().is_empty()).or_else(|| variable(name).map(PathBuf::from))
+            given
+                .filter(|path| !path.as_os_str().is_empty())
+                .or_else(|| variable(name).map(PathBuf::from))
         };
         let ca = path(self.ca_file, "TICKETING_CA_FILE");
         let (cert, key) = self.client_cert.unzip();
-        let (cert, key) = (path(cert, "TICKETING_CLIENT_CERT_FILE"), path(key, "TICKETING_CLIENT_KEY_FILE"));
+        let (cert, key) = (
+            path(cert, "TICKETING_CLIENT_CERT_FILE"),
+            path(key, "TICKETING_CLIENT_KEY_FILE"),
+        );
         if cert.is_none() && key.is_some() {
-            return Err(Error::invalid("the key needs a certificate: set TICKETING_CLIENT_CERT_FILE"));
+            return Err(Error::invalid(
+                "the key needs a certificate: set TICKETING_CLIENT_CERT_FILE",
+            ));
         }
         let key = key.filter(|key| Some(key) != cert.as_ref());
         let system_roots = ca.is_none().then(system_authorities);
-        let named = [("the CA file", ca), ("the certificate", cert), ("the key", key)];
-        let files = named.into_iter().filter_map(|(what, path)| Some(File::read(what, &path?)));
-        LastGood::new(files.collect::<Result<_>>()?, move |files| match &system_roots {
-            Some(roots) => make_config(roots.clone(), files),
-            None => make_config(authorities(&files[0])?, &files[1..]),
-        })
+        let named = [
+            ("the CA file", ca),
+            ("the certificate", cert),
+            ("the key", key),
+        ];
+        let files = named
+            .into_iter()
+            .filter_map(|(what, path)| Some(File::read(what, &path?)));
+        LastGood::new(
+            files.collect::<Result<_>>()?,
+            move |files| match &system_roots {
+                Some(roots) => make_config(roots.clone(), files),
+                None => make_config(authorities(&files[0])?, &files[1..]),
+            },
+        )
     }
 }
 
 fn parse_name(name: &str) -> Result<ServerName<'static>> {
     ServerName::try_from(name.to_owned()).map_err(|error| {
-        Error::invalid(format!("the server name {name:?} is neither a host name nor an address")).because(error)
+        Error::invalid(format!(
+            "the server name {name:?} is neither a host name nor an address"
+        ))
+        .because(error)
     })
 }
 
 /// Returns a file's content without a byte order mark.
 fn pem(file: &File) -> &[u8] {
-    file.content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file.content)
+    file.content
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(&file.content)
 }
 
 /// Returns the error for a file in which `wanted` was not found. The cause may be the way in which
 /// the file was saved.
 fn lacks(file: &File, wanted: &str) -> Error {
     let text = String::from_utf8_lossy(pem(file));
-    let is_indented = |line: &str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("-----");
+    let is_indented =
+        |line: &str| line.starts_with([' ', '\t']) && line.trim_start().starts_with("-----");
     Error::invalid(if text.contains("B\0E\0G\0I\0N") {
         format!("{file} is saved as UTF-16: save it as UTF-8")
     } else if text.lines().any(is_indented) {
@@ -126,8 +159,12 @@ fn lacks(file: &File, wanted: &str) -> Error {
 }
 
 fn certificates(file: &File) -> Result<Vec<CertificateDer<'static>>> {
-    let found = CertificateDer::pem_slice_iter(pem(file)).collect::<std::result::Result<Vec<_>, _>>();
-    found.ok().filter(|found| !found.is_empty()).ok_or_else(|| lacks(file, "certificate"))
+    let found =
+        CertificateDer::pem_slice_iter(pem(file)).collect::<std::result::Result<Vec<_>, _>>();
+    found
+        .ok()
+        .filter(|found| !found.is_empty())
+        .ok_or_else(|| lacks(file, "certificate"))
 }
 
 fn system_authorities() -> Arc<RootCertStore> {
@@ -139,7 +176,9 @@ fn system_authorities() -> Arc<RootCertStore> {
 fn authorities(file: &File) -> Result<Arc<RootCertStore>> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(file)? {
-        roots.add(certificate).map_err(|error| Error::invalid(format!("{file}: {error}")).because(error))?;
+        roots
+            .add(certificate)
+            .map_err(|error| Error::invalid(format!("{file}: {error}")).because(error))?;
     }
     Ok(Arc::new(roots))
 }
@@ -170,11 +209,14 @@ fn make_config(roots: Arc<RootCertStore>, own: &[File]) -> Result<Arc<ClientConf
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
             let chain = certificates(cert)?;
-            let private =
-                PrivateKeyDer::from_pem_slice(pem(key)).map_err(|error| lacks(key, "private key").because(error))?;
+            let private = PrivateKeyDer::from_pem_slice(pem(key))
+                .map_err(|error| lacks(key, "private key").because(error))?;
             builder
                 .with_client_auth_cert(chain, private)
-                .map_err(|error| Error::invalid(format!("{key} can't be used with {cert}: {error}")).because(error))?
+                .map_err(|error| {
+                    Error::invalid(format!("{key} can't be used with {cert}: {error}"))
+                        .because(error)
+                })?
         }
     };
     config.resumption = Resumption::disabled(); // A resumed session would skip the check of the certificates.
@@ -192,7 +234,9 @@ impl Connector {
     pub(crate) fn new(wanted: bool, tls: Option<Tls>) -> Result<Option<Self>> {
         match (wanted, tls) {
             (false, None) => Ok(None),
-            (false, Some(_)) => Err(Error::invalid("tls is set, but the URL does not begin with ticketings://")),
+            (false, Some(_)) => Err(Error::invalid(
+                "tls is set, but the URL does not begin with ticketings://",
+            )),
             (true, tls) => tls.unwrap_or_default().connector().map(Some),
         }
     }
@@ -211,7 +255,9 @@ impl Connector {
         };
         match TlsConnector::from(config).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(stream)),
-            Err(error) => Err(Error::new(Kind::Connection, sanitised(why_not(&error).as_bytes())).because(error)),
+            Err(error) => Err(
+                Error::new(Kind::Connection, sanitised(why_not(&error).as_bytes())).because(error),
+            ),
         }
     }
 }
@@ -223,18 +269,27 @@ fn how_to_trust(wrong: &CertificateError) -> &'static str {
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             " (use a name from the certificate in the URL, or give one in option tls)"
         }
-        CertificateError::UnknownIssuer => " (set its authority in option tls or TICKETING_CA_FILE)",
+        CertificateError::UnknownIssuer => {
+            " (set its authority in option tls or TICKETING_CA_FILE)"
+        }
         _ => "",
     }
 }
 
 fn why_not(error: &std::io::Error) -> String {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    let cause = error
+        .get_ref()
+        .and_then(|cause| cause.downcast_ref::<rustls::Error>());
     match cause {
         Some(rustls::Error::InvalidCertificate(wrong)) => {
-            format!("the server's certificate is not trusted: {wrong}{}", how_to_trust(wrong))
+            format!(
+                "the server's certificate is not trusted: {wrong}{}",
+                how_to_trust(wrong)
+            )
         }
-        Some(rustls::Error::InvalidMessage(_)) => format!("TLS failed: {error} (does the port speak TLS?)"),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            format!("TLS failed: {error} (does the port speak TLS?)")
+        }
         Some(rustls::Error::AlertReceived(_)) => {
             format!("TLS failed: {error} (if the server asks for a certificate, give one in option tls)")
         }

@@ -50,7 +50,11 @@ impl Transport {
     /// Makes an attempt for which `name_to_resolve` returns `None`. On failure, returns an error
     /// with a human-readable message.
     #[cfg_attr(not(feature = "tls-no-provider"), allow(unused_variables))]
-    pub(crate) async fn open(&self, to: &Attempt, warn: impl Fn(String)) -> Result<Box<dyn Stream>> {
+    pub(crate) async fn open(
+        &self,
+        to: &Attempt,
+        warn: impl Fn(String),
+    ) -> Result<Box<dyn Stream>> {
         let (host, port) = match &to.endpoint {
             Endpoint::Tcp { host, port } => (host.as_str(), *port),
             Endpoint::Unix { path } => return open_unix(path).await,
@@ -70,19 +74,26 @@ impl Transport {
 
 #[cfg(unix)]
 async fn open_unix(path: &str) -> Result<Box<dyn Stream>> {
-    let stream = tokio::net::UnixStream::connect(path).await.map_err(broken)?;
+    let stream = tokio::net::UnixStream::connect(path)
+        .await
+        .map_err(broken)?;
     Ok(Box::new(stream))
 }
 
 #[cfg(not(unix))]
 async fn open_unix(_: &str) -> Result<Box<dyn Stream>> {
-    Err(Error::new(Kind::Connection, "this system has no Unix sockets"))
+    Err(Error::new(
+        Kind::Connection,
+        "this system has no Unix sockets",
+    ))
 }
 
 /// Returns the host name and the port, if the attempt has no address yet.
 pub(crate) fn name_to_resolve(attempt: &Attempt) -> Option<(&str, u16)> {
     match (&attempt.endpoint, attempt.address) {
-        (Endpoint::Tcp { host, port }, None) if host.parse::<IpAddr>().is_err() => Some((host, *port)),
+        (Endpoint::Tcp { host, port }, None) if host.parse::<IpAddr>().is_err() => {
+            Some((host, *port))
+        }
         _ => None,
     }
 }
@@ -91,14 +102,21 @@ pub(crate) fn name_to_resolve(attempt: &Attempt) -> Option<(&str, u16)> {
 pub(crate) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>> {
     let (tell, told) = tokio::sync::oneshot::channel();
     let name = (host.to_owned(), port);
-    let found =
-        match std::thread::Builder::new().name("ticketing".into()).spawn(move || tell.send(name.to_socket_addrs())) {
-            Ok(_) => told.await.unwrap_or_else(|error| Err(io::Error::other(error))),
-            Err(error) => Err(error),
-        };
+    let found = match std::thread::Builder::new()
+        .name("ticketing".into())
+        .spawn(move || tell.send(name.to_socket_addrs()))
+    {
+        Ok(_) => told
+            .await
+            .unwrap_or_else(|error| Err(io::Error::other(error))),
+        Err(error) => Err(error),
+    };
     match found {
         Ok(addresses) if addresses.len() > 0 => Ok(addresses.collect()),
-        Ok(_) => Err(Error::new(Kind::Connection, format!("the name {host:?} has no address"))),
+        Ok(_) => Err(Error::new(
+            Kind::Connection,
+            format!("the name {host:?} has no address"),
+        )),
         Err(error) => {
             let text = format!("the name {host:?} does not resolve ({error}); check the URL");
             Err(Error::new(Kind::Connection, text).because(error))
@@ -121,7 +139,9 @@ pub(crate) fn broken(error: io::Error) -> Error {
 /// Describes a connection error, with a troubleshooting hint if one is available.
 pub(crate) fn why(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::ConnectionRefused => "connection refused (is a server running there?)".into(),
+        io::ErrorKind::ConnectionRefused => {
+            "connection refused (is a server running there?)".into()
+        }
         io::ErrorKind::NotFound => "no such socket (is a server running there?)".into(),
         io::ErrorKind::UnexpectedEof => "the server closed the connection".into(),
         io::ErrorKind::TimedOut => "no answer in time".into(),

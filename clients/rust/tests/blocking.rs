@@ -15,7 +15,11 @@ fn a_key_goes_from_thread_to_thread() {
     let client = blocking::Client::connect(&server.url).unwrap();
     let first = client.acquire("k").lease(MINUTE).wait().unwrap();
     assert!(client.try_acquire("k").call().unwrap().is_none());
-    let timed_out = client.acquire("k").wait_timeout(Duration::from_millis(20)).wait().unwrap_err();
+    let timed_out = client
+        .acquire("k")
+        .wait_timeout(Duration::from_millis(20))
+        .wait()
+        .unwrap_err();
     assert_eq!(timed_out.kind(), Kind::Timeout);
     assert!(first.wait_lost(Duration::from_millis(5)).is_none());
     let waiting = std::thread::spawn({
@@ -26,11 +30,25 @@ fn a_key_goes_from_thread_to_thread() {
     let second = waiting.join().unwrap().unwrap();
     second.extend(MINUTE).unwrap();
     let reference = second.hand_over().unwrap();
-    client.adopt(reference).lease(MINUTE).call().unwrap().release().unwrap();
-    let short = client.acquire("k").lease(support::units(30)).wait().unwrap();
-    assert_eq!(short.wait_lost(support::patience()).expect("a loss").kind(), Kind::Lost);
+    client
+        .adopt(reference)
+        .lease(MINUTE)
+        .call()
+        .unwrap()
+        .release()
+        .unwrap();
+    let short = client
+        .acquire("k")
+        .lease(support::units(30))
+        .wait()
+        .unwrap();
+    assert_eq!(
+        short.wait_lost(support::patience()).expect("a loss").kind(),
+        Kind::Lost
+    );
     assert!(short.is_lost());
-    let value: ticketing::Result<u32> = client.with_ticket("scope", |ticket| Ok(ticket.key().len() as u32));
+    let value: ticketing::Result<u32> =
+        client.with_ticket("scope", |ticket| Ok(ticket.key().len() as u32));
     assert_eq!(value.unwrap(), 5);
     drop(client.acquire("dropped").wait().unwrap());
     server.expect_empty();
@@ -42,32 +60,75 @@ fn a_key_goes_from_thread_to_thread() {
 /// REQ-CONNECT-LAZY
 #[test]
 fn a_lazy_client_connects_on_first_use() {
-    assert_eq!(Builder::new().url("nonsense").connect_lazy_blocking().unwrap_err().kind(), Kind::InvalidArgument);
+    assert_eq!(
+        Builder::new()
+            .url("nonsense")
+            .connect_lazy_blocking()
+            .unwrap_err()
+            .kind(),
+        Kind::InvalidArgument
+    );
     let folder = support::Folder::new();
     let socket = folder.file("socket");
-    let client = Builder::new().url(format!("ticketing+unix://{socket}")).connect_lazy_blocking().unwrap();
-    let _server = Server::with(&["--listen", &format!("unix:{socket}"), "--http-listen", "127.0.0.1:0"], &[]);
-    client.acquire("k").wait_timeout(support::patience()).wait().unwrap().release().unwrap();
+    let client = Builder::new()
+        .url(format!("ticketing+unix://{socket}"))
+        .connect_lazy_blocking()
+        .unwrap();
+    let _server = Server::with(
+        &[
+            "--listen",
+            &format!("unix:{socket}"),
+            "--http-listen",
+            "127.0.0.1:0",
+        ],
+        &[],
+    );
+    client
+        .acquire("k")
+        .wait_timeout(support::patience())
+        .wait()
+        .unwrap()
+        .release()
+        .unwrap();
 }
 
 #[test]
 fn the_fake_refuses_and_releases_like_the_real_client() {
     let server = Server::start();
-    for client in [FakeClient::new().blocking(), blocking::Client::connect(&server.url).unwrap()] {
+    for client in [
+        FakeClient::new().blocking(),
+        blocking::Client::connect(&server.url).unwrap(),
+    ] {
         let refusals = [
             client.acquire("").wait(),
             client.acquire([0; 129]).wait(),
             client.acquire_set((0..17).map(|at| [at])).wait(),
             client.acquire("k").lease(Duration::ZERO).wait(),
-            client.acquire("k").wait_timeout(Duration::from_secs(1 << 40)).wait(),
+            client
+                .acquire("k")
+                .wait_timeout(Duration::from_secs(1 << 40))
+                .wait(),
             client.adopt("k").call(),
         ];
-        assert_eq!(refusals.map(|refusal| refusal.unwrap_err().kind()), [Kind::InvalidArgument; 6]);
+        assert_eq!(
+            refusals.map(|refusal| refusal.unwrap_err().kind()),
+            [Kind::InvalidArgument; 6]
+        );
         type Body = fn(&blocking::Ticket) -> Result<(), Box<dyn std::error::Error>>;
-        let bodies: [Body; 3] = [|_| Ok(()), |_| Err("the body's own".into()), |_| panic!("a panic of the body")];
+        let bodies: [Body; 3] = [
+            |_| Ok(()),
+            |_| Err("the body's own".into()),
+            |_| panic!("a panic of the body"),
+        ];
         let ends = bodies.map(|body| {
             let end = catch_unwind(AssertUnwindSafe(|| client.with_ticket("k", body).is_ok())).ok();
-            client.try_acquire("k").call().unwrap().expect("a free key").release().unwrap();
+            client
+                .try_acquire("k")
+                .call()
+                .unwrap()
+                .expect("a free key")
+                .release()
+                .unwrap();
             end
         });
         assert_eq!(ends, [Some(true), Some(false), None]);
@@ -77,9 +138,24 @@ fn the_fake_refuses_and_releases_like_the_real_client() {
 #[test]
 fn the_longest_duration_means_no_limit() {
     let server = Server::start();
-    let builder = blocking::Client::builder().url(&server.url).wait_timeout(Duration::MAX);
-    let client = builder.connect_for(Duration::MAX).reply_timeout(Duration::MAX).connect_blocking().unwrap();
-    client.acquire("k").wait_timeout(Duration::MAX).wait().unwrap().release().unwrap();
+    let builder = blocking::Client::builder()
+        .url(&server.url)
+        .wait_timeout(Duration::MAX);
+    let client = builder
+        .connect_for(Duration::MAX)
+        .reply_timeout(Duration::MAX)
+        .connect_blocking()
+        .unwrap();
+    client
+        .acquire("k")
+        .wait_timeout(Duration::MAX)
+        .wait()
+        .unwrap()
+        .release()
+        .unwrap();
     let error = client.acquire("k").lease(Duration::MAX).wait().unwrap_err();
-    assert!(error.to_string().contains("the lease must be at most"), "{error}");
+    assert!(
+        error.to_string().contains("the lease must be at most"),
+        "{error}"
+    );
 }

@@ -23,10 +23,16 @@ fn leaves(tickets: f64, test: &str, program: impl FnOnce(String)) {
     let server = Server::start();
     for run in 1..=5 {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        let ended =
-            command.args(["--exact", test, "--test-threads=1"]).env(URL_VARIABLE, &server.url).output().unwrap();
+        let ended = command
+            .args(["--exact", test, "--test-threads=1"])
+            .env(URL_VARIABLE, &server.url)
+            .output()
+            .unwrap();
         let output = String::from_utf8_lossy(&ended.stdout);
-        assert!(ended.status.success() && output.contains("1 passed"), "{output}");
+        assert!(
+            ended.status.success() && output.contains("1 passed"),
+            "{output}"
+        );
         server.expect_counts(tickets * f64::from(run), 0.0);
     }
 }
@@ -71,13 +77,17 @@ fn end_with_tasks(builder: &mut Builder, url: String) {
 /// REQ-SHUT-EXIT REQ-SHUT-EXITONLY
 #[test]
 fn tasks_on_one_thread() {
-    leaves(1.0, "tasks_on_one_thread", |url| end_with_tasks(&mut Builder::new_current_thread(), url));
+    leaves(1.0, "tasks_on_one_thread", |url| {
+        end_with_tasks(&mut Builder::new_current_thread(), url)
+    });
 }
 
 /// REQ-SHUT-EXIT REQ-SHUT-EXITONLY
 #[test]
 fn tasks_on_workers() {
-    leaves(1.0, "tasks_on_workers", |url| end_with_tasks(Builder::new_multi_thread().worker_threads(2), url));
+    leaves(1.0, "tasks_on_workers", |url| {
+        end_with_tasks(Builder::new_multi_thread().worker_threads(2), url)
+    });
 }
 
 /// REQ-SHUT-EXIT REQ-SHUT-EXITLAST: the key stays locked for as long as the work goes on.
@@ -86,17 +96,29 @@ fn blocking_work_that_outlives_main() {
     leaves(0.0, "blocking_work_that_outlives_main", |url| {
         let other = blocking::Client::connect(&url).unwrap();
         let (tell, told) = std::sync::mpsc::channel();
-        Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap().block_on(async {
-            let ticket = Client::connect(url).await.unwrap().acquire(key("k")).lease(HOUR).await.unwrap();
-            let (begin, begun) = tokio::sync::oneshot::channel();
-            tokio::task::spawn_blocking(move || {
-                begin.send(()).unwrap();
-                std::thread::sleep(units(2));
-                tell.send(other.inspect(key("k")).unwrap().holder_count).unwrap();
-                drop(ticket);
+        Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(async {
+                let ticket = Client::connect(url)
+                    .await
+                    .unwrap()
+                    .acquire(key("k"))
+                    .lease(HOUR)
+                    .await
+                    .unwrap();
+                let (begin, begun) = tokio::sync::oneshot::channel();
+                tokio::task::spawn_blocking(move || {
+                    begin.send(()).unwrap();
+                    std::thread::sleep(units(2));
+                    tell.send(other.inspect(key("k")).unwrap().holder_count)
+                        .unwrap();
+                    drop(ticket);
+                });
+                begun.await.unwrap();
             });
-            begun.await.unwrap();
-        });
         assert_eq!(told.recv_timeout(patience()), Ok(1));
     });
 }
@@ -121,5 +143,9 @@ fn a_thread_that_dropped_a_ticket_waits_a_second_when_it_ends() {
     server.kill();
     let began = std::time::Instant::now();
     std::thread::spawn(move || drop(ticket)).join().unwrap();
-    assert!((Duration::from_millis(900)..patience()).contains(&began.elapsed()), "{:?}", began.elapsed());
+    assert!(
+        (Duration::from_millis(900)..patience()).contains(&began.elapsed()),
+        "{:?}",
+        began.elapsed()
+    );
 }

@@ -25,10 +25,17 @@ fn a_hook_can_release_and_drop_tickets() {
         }
     });
     let client = builder.connect_blocking().unwrap();
-    give.send(["a", "b"].map(|key| client.acquire(key).lease(HOUR).wait().unwrap())).unwrap();
+    give.send(["a", "b"].map(|key| client.acquire(key).lease(HOUR).wait().unwrap()))
+        .unwrap();
     drop(client.acquire("c").wait().unwrap());
     told.recv_timeout(patience()).unwrap().unwrap();
-    client.acquire("b").wait_timeout(patience()).wait().unwrap().release().unwrap();
+    client
+        .acquire("b")
+        .wait_timeout(patience())
+        .wait()
+        .unwrap()
+        .release()
+        .unwrap();
 }
 
 /// REQ-HOST-APART: the logger blocks on the loss of one ticket, and another is still renewed.
@@ -46,7 +53,12 @@ fn a_blocked_logger_delays_no_renewal() {
     tracing::subscriber::with_default(logger, || {
         runtime.block_on(async {
             let client = Client::connect(&server.url).await.unwrap();
-            let kept = client.acquire("kept").lease(units(50)).auto_extend(true).await.unwrap();
+            let kept = client
+                .acquire("kept")
+                .lease(units(50))
+                .auto_extend(true)
+                .await
+                .unwrap();
             let _lost = client.acquire("lost").lease(units(30)).await.unwrap();
             assert!(logged.recv().await.unwrap().contains("\"lost\""));
             let renewed = kept.expires_at() + units(10);
@@ -63,10 +75,16 @@ fn a_blocked_logger_delays_no_renewal() {
 #[test]
 fn a_full_blocking_pool_delays_no_connection() {
     let server = Server::start();
-    let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(1).build().unwrap();
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(1)
+        .build()
+        .unwrap();
     let (go_on, told) = mpsc::channel::<()>();
     runtime.spawn_blocking(move || told.recv());
-    let connected = runtime.block_on(Client::connect(server.url.replace("127.0.0.1", "localhost")));
+    let connected = runtime.block_on(Client::connect(
+        server.url.replace("127.0.0.1", "localhost"),
+    ));
     drop(go_on);
     connected.unwrap();
 }
@@ -75,9 +93,18 @@ fn a_full_blocking_pool_delays_no_connection() {
 #[test]
 fn a_lack_of_threads_does_not_end_the_client() {
     let server = Server::start();
-    let runtime = Builder::new_current_thread().enable_all().thread_stack_size(usize::MAX / 4).build().unwrap();
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .thread_stack_size(usize::MAX / 4)
+        .build()
+        .unwrap();
     runtime.block_on(async {
-        let client = Client::builder().url(&server.url).on_event(|_| {}).connect().await.unwrap();
+        let client = Client::builder()
+            .url(&server.url)
+            .on_event(|_| {})
+            .connect()
+            .await
+            .unwrap();
         client.acquire("k").await.unwrap().release().await.unwrap();
     });
 }
@@ -88,8 +115,16 @@ fn the_death_of_a_task_fails_the_calls() {
     let _watchdog = Watchdog::start();
     let runtime = Builder::new_current_thread().enable_time().build().unwrap();
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let error = runtime.block_on(Client::connect(format!("ticketing://{}", server.local_addr().unwrap()))).unwrap_err();
-    assert!(error.kind() == Kind::Closed && error.to_string().contains("panicked"), "{error}");
+    let error = runtime
+        .block_on(Client::connect(format!(
+            "ticketing://{}",
+            server.local_addr().unwrap()
+        )))
+        .unwrap_err();
+    assert!(
+        error.kind() == Kind::Closed && error.to_string().contains("panicked"),
+        "{error}"
+    );
 }
 
 /// REQ-SHUT-EXIT REQ-SHUT-EXITONLY: `main` drops one ticket and returns, while another is in use.
@@ -119,7 +154,11 @@ fn the_end_of_the_runtime_sends_pending_releases_and_no_others() {
 #[test]
 fn while_the_server_is_down_a_block_ends_and_dropping_the_client_waits_a_second() {
     let mut server = Server::start();
-    let client = Client::builder().url(&server.url).reply_timeout(units(2)).connect_blocking().unwrap();
+    let client = Client::builder()
+        .url(&server.url)
+        .reply_timeout(units(2))
+        .connect_blocking()
+        .unwrap();
     let (tell, told) = mpsc::channel();
     std::thread::spawn(move || {
         let left = client.acquire("k").lease(HOUR).with_ticket(|_| {
@@ -132,7 +171,10 @@ fn while_the_server_is_down_a_block_ends_and_dropping_the_client_waits_a_second(
     });
     let (left, waited) = told.recv_timeout(patience()).expect("the end of the block");
     left.unwrap();
-    assert!(waited >= Duration::from_millis(900), "the queued release got only {waited:?}");
+    assert!(
+        waited >= Duration::from_millis(900),
+        "the queued release got only {waited:?}"
+    );
 }
 
 /// The README's pattern for work that outlives a cancelled caller.
@@ -143,10 +185,19 @@ async fn a_ticket_that_was_moved_into_blocking_work_outlives_its_caller() {
     let (go_on, told) = mpsc::channel::<()>();
     let ticket = client.acquire("report").await.unwrap();
     let work = tokio::task::spawn_blocking(move || told.recv().map(|()| ticket.token()));
-    tokio::time::timeout(Duration::ZERO, work).await.unwrap_err();
+    tokio::time::timeout(Duration::ZERO, work)
+        .await
+        .unwrap_err();
     assert!(client.try_acquire("report").await.unwrap().is_none());
     go_on.send(()).unwrap();
-    client.acquire("report").wait_timeout(patience()).await.unwrap().release().await.unwrap();
+    client
+        .acquire("report")
+        .wait_timeout(patience())
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
 }
 
 /// The README's warning about a current-thread runtime that is kept between calls.
@@ -155,7 +206,11 @@ fn an_idle_runtime_sends_a_release_in_its_next_block_on() {
     let server = Server::start();
     let runtime = Builder::new_current_thread().enable_all().build().unwrap();
     let client = runtime.block_on(Client::connect(&server.url)).unwrap();
-    drop(runtime.block_on(async { client.acquire("k").lease(HOUR).await }).unwrap());
+    drop(
+        runtime
+            .block_on(async { client.acquire("k").lease(HOUR).await })
+            .unwrap(),
+    );
     assert_eq!(server.counts(), (1.0, 0.0));
     runtime.block_on(client.ping()).unwrap();
     server.expect_empty();

@@ -26,11 +26,23 @@ async fn a_key_goes_from_hand_to_hand() {
     let server = Server::start();
     let client = Client::connect(&server.url).await.unwrap();
     let first = client.acquire("k").lease(MINUTE).await.unwrap();
-    assert_eq!((first.key(), first.keys(), first.lease()), (&b"k"[..], &[b"k".to_vec()][..], MINUTE));
+    assert_eq!(
+        (first.key(), first.keys(), first.lease()),
+        (&b"k"[..], &[b"k".to_vec()][..], MINUTE)
+    );
     assert!(first.remaining() > MINUTE / 2 && first.expires_at() > std::time::Instant::now());
     assert!(client.try_acquire("k").await.unwrap().is_none());
-    unpack(Kind::Held, client.acquire("k").wait_timeout(Duration::ZERO).await);
-    unpack(Kind::Timeout, client.acquire("k").wait_timeout(Duration::from_millis(20)).await);
+    unpack(
+        Kind::Held,
+        client.acquire("k").wait_timeout(Duration::ZERO).await,
+    );
+    unpack(
+        Kind::Timeout,
+        client
+            .acquire("k")
+            .wait_timeout(Duration::from_millis(20))
+            .await,
+    );
     let waiting = tokio::spawn({
         let client = client.clone();
         async move { client.acquire("k").await }
@@ -56,16 +68,28 @@ async fn a_key_goes_from_hand_to_hand() {
 async fn a_scope_releases_however_it_ends() {
     let server = Server::start();
     let client = Client::connect(&server.url).await.unwrap();
-    let value = client.with_ticket("k", |ticket| async move { ticketing::Result::Ok(ticket.token()) }).await.unwrap();
+    let value = client
+        .with_ticket("k", |ticket| async move {
+            ticketing::Result::Ok(ticket.token())
+        })
+        .await
+        .unwrap();
     assert!(value > 0);
     server.expect_empty();
-    let failed: Result<(), Box<dyn std::error::Error>> =
-        client.with_ticket("k", |_| async { Err("the body's own".into()) }).await;
+    let failed: Result<(), Box<dyn std::error::Error>> = client
+        .with_ticket("k", |_| async { Err("the body's own".into()) })
+        .await;
     assert_eq!(failed.unwrap_err().to_string(), "the body's own");
     server.expect_empty();
     let panicking = tokio::spawn({
         let client = client.clone();
-        async move { client.with_ticket::<(), ticketing::Error, _>("k", |_| async { panic!("a panic of the body") }).await }
+        async move {
+            client
+                .with_ticket::<(), ticketing::Error, _>("k", |_| async {
+                    panic!("a panic of the body")
+                })
+                .await
+        }
     });
     assert!(panicking.await.unwrap_err().is_panic());
     server.expect_empty();
@@ -74,7 +98,10 @@ async fn a_scope_releases_however_it_ends() {
     let other = Client::connect(&server.url).await.unwrap();
     let lost: ticketing::Result<()> = client
         .with_ticket("k", |ticket| async move {
-            let taken = other.adopt(format!("{}:k", ticket.token())).lease(MINUTE).await?;
+            let taken = other
+                .adopt(format!("{}:k", ticket.token()))
+                .lease(MINUTE)
+                .await?;
             taken.release().await?;
             std::future::pending().await
         })
@@ -89,7 +116,10 @@ async fn a_scope_releases_however_it_ends() {
 #[test]
 fn a_body_that_closes_its_client_frees_the_key() {
     let server = Server::start();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     let closed = runtime.block_on(async {
         let client = &Client::connect(&server.url).await.unwrap();
         let acquire = client.acquire("k").lease(5 * MINUTE);
@@ -128,7 +158,9 @@ async fn dropping_a_ticket_queues_its_release_and_does_not_block() {
     let ticket = client.acquire("k").lease(MINUTE).await.unwrap();
     drop(client);
     std::thread::spawn(move || drop(ticket)).join().unwrap();
-    tokio::task::spawn_blocking(move || server.expect_empty()).await.unwrap();
+    tokio::task::spawn_blocking(move || server.expect_empty())
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -136,7 +168,8 @@ async fn a_dropped_acquire_leaves_no_waiter() {
     let server = Server::start();
     let client = Client::connect(&server.url).await.unwrap();
     let holder = client.acquire("k").lease(MINUTE).await.unwrap();
-    let waited = tokio::time::timeout(Duration::from_millis(50), client.acquire("k").into_future()).await;
+    let waited =
+        tokio::time::timeout(Duration::from_millis(50), client.acquire("k").into_future()).await;
     assert!(waited.is_err());
     server_counts(&server, 1.0, 0.0).await;
     drop(client.acquire("never polled").into_future());
@@ -150,7 +183,11 @@ async fn a_dropped_acquire_leaves_no_waiter() {
 async fn server_counts(server: &Server, tickets: f64, waiters: f64) {
     let deadline = std::time::Instant::now() + patience();
     while server.counts() != (tickets, waiters) {
-        assert!(std::time::Instant::now() < deadline, "{:?}", server.counts());
+        assert!(
+            std::time::Instant::now() < deadline,
+            "{:?}",
+            server.counts()
+        );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -182,7 +219,11 @@ async fn a_lost_ticket_says_so_and_why() {
 async fn expect_events(seen: &Mutex<Vec<&'static str>>, wanted: &[&str]) {
     let deadline = std::time::Instant::now() + patience();
     while *seen.lock().unwrap() != wanted {
-        assert!(std::time::Instant::now() < deadline, "{:?}", seen.lock().unwrap());
+        assert!(
+            std::time::Instant::now() < deadline,
+            "{:?}",
+            seen.lock().unwrap()
+        );
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -211,7 +252,14 @@ async fn a_slow_event_hook_delays_nothing_but_events() {
     ticket.release().await.unwrap();
     assert!(seen.lock().unwrap().is_empty());
     drop(go_on);
-    let wanted = ["connected", "granted", "released", "granted", "extended", "released"];
+    let wanted = [
+        "connected",
+        "granted",
+        "released",
+        "granted",
+        "extended",
+        "released",
+    ];
     expect_events(&seen, &wanted).await;
     client.close().await;
 }
@@ -219,10 +267,16 @@ async fn a_slow_event_hook_delays_nothing_but_events() {
 /// REQ-ERROR-CAUSE: if the connection is refused, the error's cause chain includes the OS error.
 #[tokio::test]
 async fn a_failed_connection_has_the_os_error_as_its_cause() {
-    let error = Client::connect("ticketing://127.0.0.1:1").await.unwrap_err();
-    let mut causes = std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
+    let error = Client::connect("ticketing://127.0.0.1:1")
+        .await
+        .unwrap_err();
+    let mut causes =
+        std::iter::successors(std::error::Error::source(&error), |cause| cause.source());
     let os_error = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>());
-    assert_eq!(os_error.map(std::io::Error::kind), Some(std::io::ErrorKind::ConnectionRefused));
+    assert_eq!(
+        os_error.map(std::io::Error::kind),
+        Some(std::io::ErrorKind::ConnectionRefused)
+    );
 }
 
 /// Even when 100 callers share one connection, no key ever has two holders at once. The test runs
@@ -237,8 +291,16 @@ async fn many_callers_share_a_connection() {
             let (client, inside) = (client.clone(), inside.clone());
             tokio::spawn(async move {
                 for _ in 0..100 {
-                    let ticket = client.acquire(format!("k{}", at % 10)).lease(MINUTE).await.unwrap();
-                    assert_eq!(inside[at % 10].fetch_add(1, Ordering::SeqCst), 0, "two holders of one key");
+                    let ticket = client
+                        .acquire(format!("k{}", at % 10))
+                        .lease(MINUTE)
+                        .await
+                        .unwrap();
+                    assert_eq!(
+                        inside[at % 10].fetch_add(1, Ordering::SeqCst),
+                        0,
+                        "two holders of one key"
+                    );
                     inside[at % 10].fetch_sub(1, Ordering::SeqCst);
                     ticket.release().await.unwrap();
                 }
@@ -295,7 +357,11 @@ async fn a_restart_under_waiters_settles_each_once() {
             let (client, tokens, inside) = (client.clone(), tokens.clone(), inside.clone());
             tokio::spawn(async move {
                 let ticket = client.acquire("k").lease(MINUTE).await.unwrap();
-                assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two holders of one key");
+                assert_eq!(
+                    inside.fetch_add(1, Ordering::SeqCst),
+                    0,
+                    "two holders of one key"
+                );
                 assert!(tokens.lock().unwrap().insert(ticket.token()));
                 inside.fetch_sub(1, Ordering::SeqCst);
                 ticket.release().await.unwrap();
@@ -316,7 +382,10 @@ async fn a_restart_under_waiters_settles_each_once() {
 
 #[tokio::test]
 async fn the_secret_has_to_be_the_server_s() {
-    let server = Server::with(&["--listen", "127.0.0.1:0"], &[("TICKETING_SECRET", "a secret of the tests")]);
+    let server = Server::with(
+        &["--listen", "127.0.0.1:0"],
+        &[("TICKETING_SECRET", "a secret of the tests")],
+    );
     let with = |secret: &str| Client::builder().url(&server.url).secret(secret).connect();
     unpack(Kind::Auth, with("another").await);
     let client = with("a secret of the tests").await.unwrap();
@@ -330,7 +399,15 @@ async fn it_speaks_over_ipv6_and_unix_sockets() {
     let server = Server::with(&["--listen", "[::1]:0"], &[]);
     assert!(server.url.contains("[::1]"), "{}", server.url);
     let socket = folder.file("socket");
-    let over_unix = Server::with(&["--listen", &format!("unix:{socket}"), "--http-listen", "127.0.0.1:0"], &[]);
+    let over_unix = Server::with(
+        &[
+            "--listen",
+            &format!("unix:{socket}"),
+            "--http-listen",
+            "127.0.0.1:0",
+        ],
+        &[],
+    );
     for url in [server.url.clone(), format!("ticketing+unix://{socket}")] {
         let client = Client::connect(url).await.unwrap();
         client.acquire("k").await.unwrap().release().await.unwrap();
@@ -345,13 +422,19 @@ fn the_end_of_the_runtime_ends_its_clients() {
     let server = Server::start();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (client, ticket): (Client, Ticket) = runtime.block_on(async {
-        let client = Client::builder().url(&server.url).on_event(|_| {}).connect().await.unwrap();
+        let client = Client::builder()
+            .url(&server.url)
+            .on_event(|_| {})
+            .connect()
+            .await
+            .unwrap();
         let ticket = client.acquire("k").lease(MINUTE).await.unwrap();
         (client, ticket)
     });
     drop(runtime);
     let another = tokio::runtime::Runtime::new().unwrap();
-    let released = another.block_on(async { tokio::time::timeout(patience(), ticket.release()).await });
+    let released =
+        another.block_on(async { tokio::time::timeout(patience(), ticket.release()).await });
     unpack(Kind::Lost, released.expect("an end"));
     unpack(Kind::Closed, another.block_on(client.ping()));
 }
@@ -362,9 +445,15 @@ fn the_end_of_the_runtime_ends_its_clients() {
 fn warnings_go_to_tracing() {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let seen = lines.clone();
-    tracing::subscriber::with_default(log::Lines(move |line| seen.lock().unwrap().push(line)), || {
-        let (_ticket, lose) = ticketing::fake_ticket(7, ["k"]);
-        lose();
-    });
-    assert_eq!(*lines.lock().unwrap(), ["the ticket for \"k\" with token 7 is lost (operator)"]);
+    tracing::subscriber::with_default(
+        log::Lines(move |line| seen.lock().unwrap().push(line)),
+        || {
+            let (_ticket, lose) = ticketing::fake_ticket(7, ["k"]);
+            lose();
+        },
+    );
+    assert_eq!(
+        *lines.lock().unwrap(),
+        ["the ticket for \"k\" with token 7 is lost (operator)"]
+    );
 }

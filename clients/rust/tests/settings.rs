@@ -7,7 +7,10 @@ use support::{Folder, Server};
 use ticketing::{Builder, Client, Kind};
 
 fn outcome(builder: Builder) -> String {
-    builder.connect_blocking().map_or_else(|error| format!("{} {error}", error.kind()), |_| "accepted".into())
+    builder.connect_blocking().map_or_else(
+        |error| format!("{} {error}", error.kind()),
+        |_| "accepted".into(),
+    )
 }
 
 /// REQ-URL-SECRET REQ-URL-EMPTY REQ-URL-SPACE REQ-URL-SECRETFILE REQ-TLS-VARIABLES REQ-TLS-MISSING
@@ -25,15 +28,27 @@ fn variables_fill_in_the_options() {
     assert_eq!(outcome(Client::builder()), "accepted");
     set_var("TICKETING_SECRET", "0123456789abcdef ");
     assert!(outcome(Client::builder()).starts_with("auth"));
-    assert_eq!(outcome(Client::builder().secret("0123456789abcdef")), "accepted");
+    assert_eq!(
+        outcome(Client::builder().secret("0123456789abcdef")),
+        "accepted"
+    );
     remove_var("TICKETING_SECRET");
     remove_var("TICKETING_CA_FILE");
-    let tls: &[&str] =
-        if cfg!(feature = "tls-no-provider") { &["TICKETING_CA_FILE", "TICKETING_CLIENT_CERT_FILE"] } else { &[] };
+    let tls: &[&str] = if cfg!(feature = "tls-no-provider") {
+        &["TICKETING_CA_FILE", "TICKETING_CLIENT_CERT_FILE"]
+    } else {
+        &[]
+    };
     for name in ["TICKETING_SECRET_FILE"].iter().chain(tls) {
         set_var(name, &missing);
-        let error = Client::builder().url("ticketings://127.0.0.1:1").connect_blocking().unwrap_err();
-        assert!(error.kind() == Kind::InvalidArgument && error.to_string().contains(&missing), "{name}: {error}");
+        let error = Client::builder()
+            .url("ticketings://127.0.0.1:1")
+            .connect_blocking()
+            .unwrap_err();
+        assert!(
+            error.kind() == Kind::InvalidArgument && error.to_string().contains(&missing),
+            "{name}: {error}"
+        );
         set_var(name, " ");
     }
 }

@@ -41,8 +41,11 @@ fn with_each_step(run: impl Fn(String, u64) -> Result<()> + Sync) {
     let server = strict_server();
     let (url, run) = (&server.url, &run);
     let failures: Vec<String> = std::thread::scope(|scope| {
-        let jobs = [400, 2500, 4000].map(|step_ms| (step_ms, scope.spawn(move || run(url.clone(), step_ms))));
-        jobs.into_iter().filter_map(|(ms, job)| Some(format!("{ms} ms: {}", job.join().unwrap().err()?))).collect()
+        let jobs = [400, 2500, 4000]
+            .map(|step_ms| (step_ms, scope.spawn(move || run(url.clone(), step_ms))));
+        jobs.into_iter()
+            .filter_map(|(ms, job)| Some(format!("{ms} ms: {}", job.join().unwrap().err()?)))
+            .collect()
     });
     assert!(failures.is_empty(), "{failures:#?}");
     server.expect_empty();
@@ -57,7 +60,11 @@ fn main_keeps_its_ticket_if_it_yields_between_steps() {
 /// REQ-HOST-TURNS
 #[test]
 fn main_keeps_its_ticket_if_it_sleeps_between_steps() {
-    with_each_step(|url, ms| one_thread().block_on(job(url, ms, || tokio::time::sleep(Duration::from_millis(1)))));
+    with_each_step(|url, ms| {
+        one_thread().block_on(job(url, ms, || {
+            tokio::time::sleep(Duration::from_millis(1))
+        }))
+    });
 }
 
 /// REQ-HOST-TURNS
@@ -65,7 +72,9 @@ fn main_keeps_its_ticket_if_it_sleeps_between_steps() {
 fn a_task_keeps_its_ticket_if_it_yields_between_steps() {
     with_each_step(|url, step_ms| {
         let runtime = one_thread();
-        runtime.block_on(runtime.spawn(job(url, step_ms, tokio::task::yield_now))).unwrap()
+        runtime
+            .block_on(runtime.spawn(job(url, step_ms, tokio::task::yield_now)))
+            .unwrap()
     });
 }
 
@@ -73,8 +82,14 @@ fn a_task_keeps_its_ticket_if_it_yields_between_steps() {
 #[test]
 fn a_task_on_the_only_worker_keeps_its_ticket_if_it_yields_between_steps() {
     with_each_step(|url, step_ms| {
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        runtime.block_on(runtime.spawn(job(url, step_ms, tokio::task::yield_now))).unwrap()
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
+        runtime
+            .block_on(runtime.spawn(job(url, step_ms, tokio::task::yield_now)))
+            .unwrap()
     });
 }
 
@@ -84,7 +99,8 @@ fn a_client_on_its_own_thread_still_ends_with_its_runtime() {
     let (server, runtime) = (Server::start(), one_thread());
     let kept = runtime.block_on(async {
         let client = Client::connect(&server.url).await.unwrap();
-        let [kept, dropped] = ["kept", "dropped"].map(|key| client.acquire(key).lease(patience() * 2));
+        let [kept, dropped] =
+            ["kept", "dropped"].map(|key| client.acquire(key).lease(patience() * 2));
         let (kept, _dropped) = (kept.await.unwrap(), dropped.await.unwrap());
         for _ in 0..4 {
             sleep(Duration::from_secs(2));
@@ -117,8 +133,16 @@ async fn stalled<F: IntoFuture>(call: F, turns: u32, stall: Duration) -> F::Outp
 async fn a_stall_while_connecting_is_not_blamed_on_the_server() {
     let server = Server::start();
     for turns in 0..3 {
-        let connected = stalled(Client::connect(&server.url), turns, Duration::from_millis(3500)).await;
-        connected.unwrap_or_else(|error| panic!("after {turns} turns: {error}")).close().await;
+        let connected = stalled(
+            Client::connect(&server.url),
+            turns,
+            Duration::from_millis(3500),
+        )
+        .await;
+        connected
+            .unwrap_or_else(|error| panic!("after {turns} turns: {error}"))
+            .close()
+            .await;
     }
 }
 
@@ -126,10 +150,20 @@ async fn a_stall_while_connecting_is_not_blamed_on_the_server() {
 #[tokio::test]
 async fn a_stall_during_a_try_is_not_blamed_on_the_server() {
     let server = Server::start();
-    let client = Client::builder().url(&server.url).reply_timeout(units(15)).connect().await.unwrap();
+    let client = Client::builder()
+        .url(&server.url)
+        .reply_timeout(units(15))
+        .connect()
+        .await
+        .unwrap();
     for turns in 0..2 {
         let tried = stalled(client.try_acquire("k").lease(patience()), turns, units(18)).await;
-        tried.unwrap_or_else(|error| panic!("after {turns} turns: {error}")).unwrap().release().await.unwrap();
+        tried
+            .unwrap_or_else(|error| panic!("after {turns} turns: {error}"))
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
     }
 }
 
@@ -137,7 +171,10 @@ async fn a_stall_during_a_try_is_not_blamed_on_the_server() {
 #[tokio::test]
 async fn a_silent_server_times_out_although_the_program_keeps_stalling() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let connecting = tokio::spawn(Client::connect(format!("ticketing://{}", silent.local_addr().unwrap())));
+    let connecting = tokio::spawn(Client::connect(format!(
+        "ticketing://{}",
+        silent.local_addr().unwrap()
+    )));
     let began = Instant::now();
     while !connecting.is_finished() {
         assert!(began.elapsed() < patience(), "it never gave up");

@@ -15,11 +15,17 @@ use ticketing::{FakeClient, Kind, Lost, LostReason, Result};
 fn a_key_is_held_until_it_is_released() -> Result<()> {
     let _watchdog = Watchdog::start();
     let client = FakeClient::new().blocking();
-    let ticket = client.acquire_set(["b", "a"]).lease(Duration::from_millis(1)).wait()?;
+    let ticket = client
+        .acquire_set(["b", "a"])
+        .lease(Duration::from_millis(1))
+        .wait()?;
     assert!(ticket.remaining() > Duration::from_secs(3600));
     ticket.extend(None)?;
     assert!(client.try_acquire("b").call()?.is_none());
-    assert_eq!(client.acquire("a").wait().unwrap_err().kind(), Kind::Timeout);
+    assert_eq!(
+        client.acquire("a").wait().unwrap_err().kind(),
+        Kind::Timeout
+    );
     drop(ticket);
     assert_eq!(client.acquire("b").wait()?.token(), 2);
     client.close();
@@ -48,7 +54,10 @@ async fn a_key_stays_held_during_a_hand_over() -> Result<()> {
     let adopted = client.adopt(&reference).await?;
     assert_eq!(adopted.token(), 1);
     adopted.release().await?;
-    assert_eq!(client.adopt(reference).await.unwrap_err().kind(), Kind::NotHeld);
+    assert_eq!(
+        client.adopt(reference).await.unwrap_err().kind(),
+        Kind::NotHeld
+    );
     Ok(())
 }
 
@@ -76,7 +85,9 @@ fn a_ticket_wakes_those_who_watch_it_and_forgets_those_who_have_stopped() {
     let (ticket, lose) = ticketing::fake_ticket(1, ["k"]);
     let watch = |lost: &mut Lost| {
         let woken = Arc::new(Woken(AtomicBool::new(false)));
-        assert!(Pin::new(lost).poll(&mut Context::from_waker(&woken.clone().into())).is_pending());
+        assert!(Pin::new(lost)
+            .poll(&mut Context::from_waker(&woken.clone().into()))
+            .is_pending());
         woken
     };
     let (mut moved, mut other) = (ticket.lost(), ticket.lost());

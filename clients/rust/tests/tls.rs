@@ -12,8 +12,15 @@ use support::{patience, Folder, Server};
 use ticketing::{Client, Kind, Tls};
 
 fn openssl(arguments: &[&str]) {
-    let run = Command::new("openssl").args(arguments).output().expect("openssl makes the certificates of this test");
-    assert!(run.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&run.stderr));
+    let run = Command::new("openssl")
+        .args(arguments)
+        .output()
+        .expect("openssl makes the certificates of this test");
+    assert!(
+        run.status.success(),
+        "{arguments:?}: {}",
+        String::from_utf8_lossy(&run.stderr)
+    );
 }
 
 /// A certificate authority that issues server and client certificates.
@@ -25,10 +32,24 @@ impl Authority {
     fn new() -> Self {
         let folder = Folder::new();
         let (cert, key) = (folder.file("ca.pem"), folder.file("ca.key"));
-        #[rustfmt::skip]
         openssl(&[
-            "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
-            "-subj", "/CN=authority", "-addext", "keyUsage=critical,keyCertSign", "-keyout", &key, "-out", &cert,
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-days",
+            "2",
+            "-subj",
+            "/CN=authority",
+            "-addext",
+            "keyUsage=critical,keyCertSign",
+            "-keyout",
+            &key,
+            "-out",
+            &cert,
         ]);
         Self { folder }
     }
@@ -45,16 +66,41 @@ impl Authority {
             self.folder.file(&format!("{name}.csr")),
             self.folder.file(&format!("{name}.ext")),
         );
-        std::fs::write(&extensions, "subjectAltName=DNS:localhost,DNS:lock_server,IP:127.0.0.1\n").expect("a file");
-        #[rustfmt::skip]
+        std::fs::write(
+            &extensions,
+            "subjectAltName=DNS:localhost,DNS:lock_server,IP:127.0.0.1\n",
+        )
+        .expect("a file");
         openssl(&[
-            "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", &format!("/CN={name}"),
-            "-keyout", &key, "-out", &request,
+            "req",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            &format!("/CN={name}"),
+            "-keyout",
+            &key,
+            "-out",
+            &request,
         ]);
-        #[rustfmt::skip]
         openssl(&[
-            "x509", "-req", "-in", &request, "-CA", &self.cert(), "-CAkey", &self.folder.file("ca.key"),
-            "-CAcreateserial", "-days", "2", "-extfile", &extensions, "-out", &cert,
+            "x509",
+            "-req",
+            "-in",
+            &request,
+            "-CA",
+            &self.cert(),
+            "-CAkey",
+            &self.folder.file("ca.key"),
+            "-CAcreateserial",
+            "-days",
+            "2",
+            "-extfile",
+            &extensions,
+            "-out",
+            &cert,
         ]);
         (cert, key)
     }
@@ -77,14 +123,47 @@ async fn refused(url: &str, tls: Tls, because: &str) {
 async fn a_private_authority_is_trusted_and_no_other() {
     let (ours, another) = (Authority::new(), Authority::new());
     let (cert, key) = ours.sign("server");
-    let server = Server::with(&["--listen", "127.0.0.1:0", "--tls-cert", &cert, "--tls-key", &key], &[]);
-    use_it(&server.url, Tls::new().ca_file(ours.cert())).await.expect("a ticket");
-    refused(&server.url, Tls::new().ca_file(another.cert()), "not trusted").await;
-    refused(&server.url, Tls::new().ca_file(ours.cert()).server_name("elsewhere.example"), "not trusted").await;
-    use_it(&server.url, Tls::new().ca_file(ours.cert()).server_name("")).await.expect("a check of the URL's host");
-    use_it(&server.url, Tls::new().ca_file(ours.cert()).server_name("lock_server")).await.expect("an underscore");
+    let server = Server::with(
+        &[
+            "--listen",
+            "127.0.0.1:0",
+            "--tls-cert",
+            &cert,
+            "--tls-key",
+            &key,
+        ],
+        &[],
+    );
+    use_it(&server.url, Tls::new().ca_file(ours.cert()))
+        .await
+        .expect("a ticket");
+    refused(
+        &server.url,
+        Tls::new().ca_file(another.cert()),
+        "not trusted",
+    )
+    .await;
+    refused(
+        &server.url,
+        Tls::new()
+            .ca_file(ours.cert())
+            .server_name("elsewhere.example"),
+        "not trusted",
+    )
+    .await;
+    use_it(&server.url, Tls::new().ca_file(ours.cert()).server_name(""))
+        .await
+        .expect("a check of the URL's host");
+    use_it(
+        &server.url,
+        Tls::new().ca_file(ours.cert()).server_name("lock_server"),
+    )
+    .await
+    .expect("an underscore");
     let plain = server.url.replace("ticketings://", "ticketing://");
-    let error = Client::connect(plain).await.expect_err("a server that waits for TLS");
+    let error = Client::connect(plain)
+        .await
+        .expect_err("a server that waits for TLS");
     assert_eq!(error.kind(), Kind::Connection);
 }
 
@@ -94,10 +173,24 @@ async fn a_server_may_ask_for_a_certificate() {
     let (cert, key) = authority.sign("server");
     let (client_cert, client_key) = authority.sign("client");
     let ca = authority.cert();
-    let arguments = ["--listen", "127.0.0.1:0", "--tls-cert", &cert, "--tls-key", &key, "--tls-client-ca", &ca];
+    let arguments = [
+        "--listen",
+        "127.0.0.1:0",
+        "--tls-cert",
+        &cert,
+        "--tls-key",
+        &key,
+        "--tls-client-ca",
+        &ca,
+    ];
     let server = Server::with(&arguments, &[]);
     let tls = Tls::new().ca_file(&ca);
-    use_it(&server.url, tls.clone().client_cert(client_cert, client_key)).await.expect("a ticket");
+    use_it(
+        &server.url,
+        tls.clone().client_cert(client_cert, client_key),
+    )
+    .await
+    .expect("a ticket");
     refused(&server.url, tls, "certificate").await;
 }
 
@@ -107,9 +200,16 @@ async fn files_that_are_not_there_or_hold_nothing_are_named() {
     let empty = folder.file("empty.pem");
     std::fs::write(&empty, "").expect("a file");
     for path in [empty, folder.file("missing.pem")] {
-        let made = Client::builder().url("ticketings://127.0.0.1:1").tls(Tls::new().ca_file(&path)).connect().await;
+        let made = Client::builder()
+            .url("ticketings://127.0.0.1:1")
+            .tls(Tls::new().ca_file(&path))
+            .connect()
+            .await;
         let error = made.expect_err("a refusal");
-        assert!(error.kind() == Kind::InvalidArgument && error.to_string().contains(&path), "{error}");
+        assert!(
+            error.kind() == Kind::InvalidArgument && error.to_string().contains(&path),
+            "{error}"
+        );
     }
 }
 
@@ -118,11 +218,24 @@ async fn files_that_are_not_there_or_hold_nothing_are_named() {
 async fn renewed_files_are_read_for_the_next_connection() {
     let (old, new) = (Authority::new(), Authority::new());
     let ((cert, key), ca) = (new.sign("server"), new.cert());
-    let arguments = ["--listen", "127.0.0.1:0", "--tls-cert", &cert, "--tls-key", &key, "--tls-client-ca", &ca];
+    let arguments = [
+        "--listen",
+        "127.0.0.1:0",
+        "--tls-cert",
+        &cert,
+        "--tls-key",
+        &key,
+        "--tls-client-ca",
+        &ca,
+    ];
     let server = Server::with(&arguments, &[]);
     let (own, renewed) = (old.sign("client"), new.sign("client"));
     let tls = Tls::new().ca_file(old.cert()).client_cert(&own.0, &own.1);
-    let client = Client::builder().url(&server.url).tls(tls).connect_lazy().expect("a client");
+    let client = Client::builder()
+        .url(&server.url)
+        .tls(tls)
+        .connect_lazy()
+        .expect("a client");
     for (from, to) in [(ca, old.cert()), (renewed.0, own.0), (renewed.1, own.1)] {
         std::fs::copy(from, to).expect("a copy");
     }
@@ -134,15 +247,33 @@ async fn renewed_files_are_read_for_the_next_connection() {
 async fn the_last_good_key_is_used_if_its_file_is_gone_or_useless() {
     let authority = Authority::new();
     let ((cert, key), ca) = (authority.sign("server"), authority.cert());
-    let arguments = ["--listen", "127.0.0.1:0", "--tls-cert", &cert, "--tls-key", &key, "--tls-client-ca", &ca];
+    let arguments = [
+        "--listen",
+        "127.0.0.1:0",
+        "--tls-cert",
+        &cert,
+        "--tls-key",
+        &key,
+        "--tls-client-ca",
+        &ca,
+    ];
     let server = Server::with(&arguments, &[]);
     let (tell, logged) = mpsc::channel();
     let _logging = tracing::subscriber::set_default(log::Lines(move |line| drop(tell.send(line))));
     for content in [None, Some(b"rubbish".to_vec()), std::fs::read(&key).ok()] {
         let (own_cert, own_key) = authority.sign("client");
         let tls = Tls::new().ca_file(&ca).client_cert(own_cert, &own_key);
-        let client = Client::builder().url(&server.url).tls(tls).connect_lazy().expect("a client");
-        content.map_or_else(|| std::fs::remove_file(&own_key), |content| std::fs::write(&own_key, content)).unwrap();
+        let client = Client::builder()
+            .url(&server.url)
+            .tls(tls)
+            .connect_lazy()
+            .expect("a client");
+        content
+            .map_or_else(
+                || std::fs::remove_file(&own_key),
+                |content| std::fs::write(&own_key, content),
+            )
+            .unwrap();
         client.ping().await.expect("an answer");
         let warning = logged.recv_timeout(patience()).expect("a warning");
         assert!(warning.contains(&own_key), "{warning}");
@@ -154,15 +285,28 @@ async fn the_last_good_key_is_used_if_its_file_is_gone_or_useless() {
 async fn a_cancelled_connect_logs_the_untrusted_certificate() {
     let (ours, another) = (Authority::new(), Authority::new());
     let (cert, key) = ours.sign("server");
-    let server = Server::with(&["--listen", "127.0.0.1:0", "--tls-cert", &cert, "--tls-key", &key], &[]);
+    let server = Server::with(
+        &[
+            "--listen",
+            "127.0.0.1:0",
+            "--tls-cert",
+            &cert,
+            "--tls-key",
+            &key,
+        ],
+        &[],
+    );
     let (tell, logged) = mpsc::channel();
     let _logging = tracing::subscriber::set_default(log::Lines(move |line| drop(tell.send(line))));
     let began = std::time::Instant::now();
     // On a slow machine, an attempt can time out before the certificate arrives.
     loop {
         let second = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let builder = Client::builder().url(format!("{},{}", server.url, second.local_addr().unwrap()));
-        let builder = builder.tls(Tls::new().ca_file(another.cert())).connect_for(patience());
+        let builder =
+            Client::builder().url(format!("{},{}", server.url, second.local_addr().unwrap()));
+        let builder = builder
+            .tls(Tls::new().ca_file(another.cert()))
+            .connect_for(patience());
         tokio::select! {
             ended = builder.connect() => panic!("{ended:?}"),
             _ = second.accept() => {}

@@ -6,23 +6,36 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use ticketing::wire::constants_gen::FINGERPRINT_BYTES;
 use ticketing::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
-use ticketing::wire::replies::{check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, Reply};
+use ticketing::wire::replies::{
+    check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, Reply,
+};
 use ticketing_codec::{decode, encode, Fields, Sender, Value};
 
 /// One test vector, as an ordered list of field names and values.
 type Stanza = Vec<(String, String)>;
 
-const OWN_KEYS: [&str; 9] = ["id", "frame", "dir", "flags", "why", "wire", "error", "layer", "answer"];
+const OWN_KEYS: [&str; 9] = [
+    "id", "frame", "dir", "flags", "why", "wire", "error", "layer", "answer",
+];
 
 fn stanzas(file: &str) -> Vec<Stanza> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors").join(file);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../../spec/vectors")
+        .join(file);
+    let text = std::fs::read_to_string(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     let (comment, rest) = text.split_once('\n').expect("a first line");
     assert!(comment.starts_with('#'));
-    let parts = rest.split("\n\n").map(str::trim).filter(|part| !part.is_empty());
+    let parts = rest
+        .split("\n\n")
+        .map(str::trim)
+        .filter(|part| !part.is_empty());
     let line = |line: &str| {
         let (key, value) = line.split_once(':').expect("key: value");
-        (key.to_owned(), value.strip_prefix(' ').unwrap_or(value).to_owned())
+        (
+            key.to_owned(),
+            value.strip_prefix(' ').unwrap_or(value).to_owned(),
+        )
     };
     let found: Vec<Stanza> = parts.map(|part| part.lines().map(line).collect()).collect();
     assert!(!found.is_empty(), "{file} has no vectors");
@@ -30,11 +43,17 @@ fn stanzas(file: &str) -> Vec<Stanza> {
 }
 
 fn value<'a>(stanza: &'a Stanza, key: &str) -> &'a str {
-    stanza.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value)
+    stanza
+        .iter()
+        .find(|(name, _)| name == key)
+        .map_or("", |(_, value)| value)
 }
 
 fn from_hex(digits: &str) -> Vec<u8> {
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex")).collect()
+    (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hex"))
+        .collect()
 }
 
 fn bytes(text: &str) -> Vec<u8> {
@@ -52,8 +71,11 @@ fn field(name: &str, text: &str) -> Value {
 }
 
 fn fields(stanza: &Stanza) -> Vec<(&str, Value)> {
-    let own = stanza.iter().filter(|(name, _)| !OWN_KEYS.contains(&name.as_str()));
-    own.map(|(name, text)| (name.as_str(), field(name, text))).collect()
+    let own = stanza
+        .iter()
+        .filter(|(name, _)| !OWN_KEYS.contains(&name.as_str()));
+    own.map(|(name, text)| (name.as_str(), field(name, text)))
+        .collect()
 }
 
 fn sender(stanza: &Stanza) -> Sender {
@@ -70,11 +92,13 @@ fn frames_are_encoded_and_decoded() {
         for stanza in stanzas(file) {
             let (id, wire) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")));
             let wanted = fields(&stanza);
-            let (name, got) = decode(sender(&stanza), &wire).unwrap_or_else(|error| panic!("{id}: {error}"));
+            let (name, got) =
+                decode(sender(&stanza), &wire).unwrap_or_else(|error| panic!("{id}: {error}"));
             assert_eq!(name, value(&stanza, "frame"), "{id}");
             assert_eq!(got, wanted, "{id}");
             if !value(&stanza, "flags").contains("tolerated") {
-                let encoded = encode(sender(&stanza), name, &wanted).unwrap_or_else(|error| panic!("{id}: {error}"));
+                let encoded = encode(sender(&stanza), name, &wanted)
+                    .unwrap_or_else(|error| panic!("{id}: {error}"));
                 assert_eq!(encoded, wire, "{id}");
             }
             if sender(&stanza) == Sender::Server {
@@ -91,7 +115,9 @@ fn check_reply(id: &str, reply: &Reply<'_>, fields: &Fields) {
         let same = match (*name, value) {
             ("request_id" | "echo", Value::Number(number)) => reply.id == *number,
             ("token", Value::Number(number)) => reply.token == *number,
-            ("waited_ms" | "lease_ms" | "paused_ms", Value::Number(number)) => u64::from(reply.ms) == *number,
+            ("waited_ms" | "lease_ms" | "paused_ms", Value::Number(number)) => {
+                u64::from(reply.ms) == *number
+            }
             ("code" | "reason" | "role", Value::Number(number)) => u64::from(reply.code) == *number,
             ("holders", Value::Number(number)) => u64::from(reply.holders) == *number,
             ("waiters", Value::Number(number)) => u64::from(reply.waiters) == *number,
@@ -109,9 +135,17 @@ fn check_reply(id: &str, reply: &Reply<'_>, fields: &Fields) {
 fn malformed_frames_are_refused() {
     for file in ["v5-client-malformed.vec", "v5-server-malformed.vec"] {
         for stanza in stanzas(file) {
-            let (id, wire, layer) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")), value(&stanza, "layer"));
+            let (id, wire, layer) = (
+                value(&stanza, "id"),
+                from_hex(value(&stanza, "wire")),
+                value(&stanza, "layer"),
+            );
             let error = decode(sender(&stanza), &wire).err();
-            assert_eq!(error.as_ref().map(|error| error.layer), Some(layer), "{id}: {error:?}");
+            assert_eq!(
+                error.as_ref().map(|error| error.layer),
+                Some(layer),
+                "{id}: {error:?}"
+            );
             if sender(&stanza) == Sender::Server && layer != "stream" {
                 assert!(!reader_takes(&wire), "{id}: the client's reader takes it");
             }
@@ -182,11 +216,18 @@ fn hashes_have_their_results() {
             .proof(&data("secret"), &data("greeting"), &data("client_nonce"))
             .into(),
             "client_nonce" => client_nonce(&data("seed"), number("connection")).into(),
-            "fingerprint" => Sha256::digest([&b"ticketing/cluster"[..], &data("cluster_id")].concat()).to_vec(),
+            "fingerprint" => {
+                Sha256::digest([&b"ticketing/cluster"[..], &data("cluster_id")].concat()).to_vec()
+            }
             "fingerprint_standalone" => vec![0; FINGERPRINT_BYTES],
             other => panic!("the hash {other} is not known here"),
         };
-        assert_eq!(result, bytes(value(&stanza, "result")), "{}", value(&stanza, "id"));
+        assert_eq!(
+            result,
+            bytes(value(&stanza, "result")),
+            "{}",
+            value(&stanza, "id")
+        );
         *seen.entry(hash.to_owned()).or_insert(0) += 1;
     }
     assert_eq!(seen.len(), 5, "{seen:?}");

@@ -14,7 +14,12 @@ type Failure = Box<dyn Error + Send + Sync>;
 fn cpu_us() -> f64 {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let after = text.rsplit(')').next().unwrap_or_default();
-    let ticks: f64 = after.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
+    let ticks: f64 = after
+        .split_whitespace()
+        .skip(11)
+        .take(2)
+        .filter_map(|field| field.parse::<f64>().ok())
+        .sum();
     ticks * 10_000.0
 }
 
@@ -40,13 +45,18 @@ where
     F: std::future::Future<Output = Result<Vec<Instant>, Failure>> + Send + 'static,
 {
     let (began, cpu) = (Instant::now(), cpu_us());
-    let tasks: Vec<_> = (0..callers).map(|at| tokio::spawn(caller(format!("orders/{at}")))).collect();
+    let tasks: Vec<_> = (0..callers)
+        .map(|at| tokio::spawn(caller(format!("orders/{at}"))))
+        .collect();
     let mut times = Vec::new();
     for task in tasks {
         times.extend(task.await??.windows(2).map(|ends| ends[1] - ends[0]));
     }
     let pairs = times.len();
-    let (per_s, cpu) = (pairs as f64 / began.elapsed().as_secs_f64(), (cpu_us() - cpu) / pairs as f64);
+    let (per_s, cpu) = (
+        pairs as f64 / began.elapsed().as_secs_f64(),
+        (cpu_us() - cpu) / pairs as f64,
+    );
     times.sort_unstable();
     let [p50, p99] = [50, 99].map(|percent| times[pairs * percent / 100].as_secs_f64() * 1e6);
     Ok(format!("{per_s:.0} {cpu:.2} {p50:.1} {p99:.1}"))
@@ -76,10 +86,19 @@ async fn theirs(
     while ends[ends.len() - 1] < ends[0] + times.length {
         times.work();
         let mut set = redis::cmd("SET");
-        set.arg(&key).arg(&key).arg("NX").arg("PX").arg(LEASE.as_millis() as u64);
+        set.arg(&key)
+            .arg(&key)
+            .arg("NX")
+            .arg("PX")
+            .arg(LEASE.as_millis() as u64);
         let taken: Option<String> = set.query_async(&mut connection).await?;
         times.work();
-        let deleted: u64 = redis::cmd(&unlock).arg(&key).arg(condition).arg(&key).query_async(&mut connection).await?;
+        let deleted: u64 = redis::cmd(&unlock)
+            .arg(&key)
+            .arg(condition)
+            .arg(&key)
+            .query_async(&mut connection)
+            .await?;
         if taken.is_none() || deleted != 1 {
             return Err("a key was not free, or no longer existed".into());
         }
@@ -93,14 +112,19 @@ async fn compare(arguments: &[String]) -> Result<(), Failure> {
         return Err("arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK WORK".into());
     };
     let (rounds, callers) = (rounds.parse::<u32>()?, callers.parse()?);
-    let times =
-        Times { length: Duration::from_secs_f64(seconds.parse()?), work: Duration::from_secs_f64(work.parse()?) };
+    let times = Times {
+        length: Duration::from_secs_f64(seconds.parse()?),
+        work: Duration::from_secs_f64(work.parse()?),
+    };
     let client = Client::connect(url.as_str()).await?;
     let redis = redis::Client::open(format!("redis://127.0.0.1:{redis_port}/"))?;
     let connection = redis.get_multiplexed_async_connection().await?;
     for number in 0..=rounds {
         let mine = round(callers, |key| ours(client.clone(), key, times)).await?;
-        let other = round(callers, |key| theirs(connection.clone(), unlock.clone(), key, times)).await?;
+        let other = round(callers, |key| {
+            theirs(connection.clone(), unlock.clone(), key, times)
+        })
+        .await?;
         if number > 0 {
             // The first round is only a warm-up.
             println!("ticketing {mine}\nredis-rs {other}");
@@ -113,5 +137,9 @@ async fn compare(arguments: &[String]) -> Result<(), Failure> {
 fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = std::env::args().collect();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(1).enable_all().build()?.block_on(compare(&arguments))
+    builder
+        .worker_threads(1)
+        .enable_all()
+        .build()?
+        .block_on(compare(&arguments))
 }

@@ -22,7 +22,10 @@ fn sender(fields: &Fields) -> Result<Sender, Ended> {
 
 pub fn do_encode(fields: &Fields) -> Done {
     let mut values = Vec::new();
-    for name in fields.names().filter(|name| !["dir", "frame"].contains(name)) {
+    for name in fields
+        .names()
+        .filter(|name| !["dir", "frame"].contains(name))
+    {
         let value = match fields.items(name) {
             _ if name == "keys" => Value::Keys(fields.list(name)),
             [Item::Number(number)] => match u64::try_from(*number) {
@@ -34,7 +37,10 @@ pub fn do_encode(fields: &Fields) -> Done {
         };
         values.push((name, value));
     }
-    Ok(Answer::ok().with("wire", encode(sender(fields)?, &fields.word("frame"), &values)?))
+    Ok(Answer::ok().with(
+        "wire",
+        encode(sender(fields)?, &fields.word("frame"), &values)?,
+    ))
 }
 
 pub fn do_decode(fields: &Fields) -> Done {
@@ -51,11 +57,13 @@ pub fn do_decode(fields: &Fields) -> Done {
     }
     let (frame, values) = decode(sender(fields)?, &wire)?;
     let answer = Answer::ok().with("frame", frame);
-    Ok(values.into_iter().fold(answer, |answer, (name, value)| match value {
-        Value::Number(number) => answer.with(name, number),
-        Value::Bytes(bytes) => answer.with(name, bytes),
-        Value::Keys(keys) => answer.with(name, keys),
-    }))
+    Ok(values
+        .into_iter()
+        .fold(answer, |answer, (name, value)| match value {
+            Value::Number(number) => answer.with(name, number),
+            Value::Bytes(bytes) => answer.with(name, bytes),
+            Value::Keys(keys) => answer.with(name, keys),
+        }))
 }
 
 pub fn do_mac(fields: &Fields) -> Done {
@@ -68,7 +76,10 @@ pub fn do_mac(fields: &Fields) -> Done {
         client_nonce: &bytes("client_nonce"),
         label: &bytes("label"),
     };
-    Ok(Answer::ok().with("mac", hello.mac(&bytes("secret"), &bytes("greeting")).to_vec()))
+    Ok(Answer::ok().with(
+        "mac",
+        hello.mac(&bytes("secret"), &bytes("greeting")).to_vec(),
+    ))
 }
 
 pub fn do_proof(fields: &Fields) -> Done {

@@ -57,7 +57,8 @@ impl Fields {
 
     /// Returns a field's bytes as text.
     pub fn text(&self, name: &str) -> Option<String> {
-        self.bytes(name).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        self.bytes(name)
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
     pub fn word(&self, name: &str) -> String {
@@ -117,7 +118,10 @@ impl From<&str> for Shown {
 
 impl Answer {
     fn new(status: &'static str) -> Self {
-        Self { status, fields: Vec::new() }
+        Self {
+            status,
+            fields: Vec::new(),
+        }
     }
 
     pub fn ok() -> Self {
@@ -143,7 +147,9 @@ impl Answer {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold("x:".to_owned(), |text, byte| text + &format!("{byte:02x}"))
+    bytes
+        .iter()
+        .fold("x:".to_owned(), |text, byte| text + &format!("{byte:02x}"))
 }
 
 pub fn show(answer: &Answer) -> String {
@@ -152,7 +158,11 @@ pub fn show(answer: &Answer) -> String {
         let value = match value {
             Shown::Number(number) => number.to_string(),
             Shown::Bytes(bytes) => hex(bytes),
-            Shown::List(list) => list.iter().map(|bytes| hex(bytes)).collect::<Vec<_>>().join(","),
+            Shown::List(list) => list
+                .iter()
+                .map(|bytes| hex(bytes))
+                .collect::<Vec<_>>()
+                .join(","),
             Shown::Word(word) => word.clone(),
         };
         line += &format!(" {name}={value}");
@@ -170,8 +180,14 @@ pub fn parse(line: &str) -> (String, String, Result<Fields, String>) {
 }
 
 fn parse_field(word: &str) -> Result<(String, Vec<Item>), String> {
-    let (name, value) = word.split_once('=').ok_or_else(|| format!("{word:?} is no name=value"))?;
-    let items = value.split(',').filter(|_| !value.is_empty()).map(parse_item).collect::<Result<_, _>>()?;
+    let (name, value) = word
+        .split_once('=')
+        .ok_or_else(|| format!("{word:?} is no name=value"))?;
+    let items = value
+        .split(',')
+        .filter(|_| !value.is_empty())
+        .map(parse_item)
+        .collect::<Result<_, _>>()?;
     Ok((name.to_owned(), items))
 }
 
@@ -183,12 +199,23 @@ fn parse_item(text: &str) -> Result<Item, String> {
     if let Some(run) = text.strip_prefix("r:") {
         let (digits, times) = run.split_once('*').ok_or_else(wrong)?;
         let byte = from_hex(digits).ok_or_else(wrong)?;
-        return times.parse().map(|times| Item::Bytes(byte.repeat(times))).map_err(|_| wrong());
+        return times
+            .parse()
+            .map(|times| Item::Bytes(byte.repeat(times)))
+            .map_err(|_| wrong());
     }
-    Ok(text.parse().map_or_else(|_| Item::Word(text.to_owned()), Item::Number))
+    Ok(text
+        .parse()
+        .map_or_else(|_| Item::Word(text.to_owned()), Item::Number))
 }
 
 fn from_hex(digits: &str) -> Option<Vec<u8>> {
     let pairs = digits.as_bytes().chunks(2);
-    pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok().filter(|_| pair.len() == 2)).collect()
+    pairs
+        .map(|pair| {
+            u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16)
+                .ok()
+                .filter(|_| pair.len() == 2)
+        })
+        .collect()
 }

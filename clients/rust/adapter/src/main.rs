@@ -46,7 +46,9 @@ struct Call {
 impl Call {
     async fn ended(&mut self) -> Answer {
         match self.answer.wait_for(Option::is_some).await {
-            Ok(answer) => answer.clone().unwrap_or_else(|| Answer::fail("a call without an answer")),
+            Ok(answer) => answer
+                .clone()
+                .unwrap_or_else(|| Answer::fail("a call without an answer")),
             Err(_) => Answer::err("cancelled"), // The task was dropped before it answered.
         }
     }
@@ -78,14 +80,20 @@ impl Adapter {
                 let lines = warnings();
                 let mut text = lines.join("\n").into_bytes();
                 text.truncate(WARNINGS_BYTES_MAX);
-                return Answer::ok().with("count", lines.len() as u64).with("text", text);
+                return Answer::ok()
+                    .with("count", lines.len() as u64)
+                    .with("text", text);
             }
             "leak_check" => return self.leak_check().await,
             "reset" => return self.reset(Duration::from_secs(5)).await,
             _ => {}
         }
-        let Some(takes) = Verbs::takes(verb) else { return Answer::unsupported() };
-        let known = |name: &str| format!(" {takes} detach cancel_after_ms client as ").contains(&format!(" {name} "));
+        let Some(takes) = Verbs::takes(verb) else {
+            return Answer::unsupported();
+        };
+        let known = |name: &str| {
+            format!(" {takes} detach cancel_after_ms client as ").contains(&format!(" {name} "))
+        };
         if let Some(name) = fields.names().find(|name| !known(name)) {
             return Answer::fail(&format!("{verb} takes no {name}"));
         }
@@ -113,7 +121,9 @@ impl Adapter {
             return Answer::fail("there is no background call of this name");
         };
         let within = Duration::from_millis(fields.number("timeout_ms").unwrap_or(30_000));
-        timeout(within, call.ended()).await.unwrap_or_else(|_| Answer::err("pending"))
+        timeout(within, call.ended())
+            .await
+            .unwrap_or_else(|_| Answer::err("pending"))
     }
 
     async fn reset(&mut self, bound: Duration) -> Answer {
@@ -123,7 +133,11 @@ impl Adapter {
         }
         let mut late = 0;
         for call in &mut self.started {
-            late += usize::from(tokio::time::timeout_at(deadline, call.ended()).await.is_err());
+            late += usize::from(
+                tokio::time::timeout_at(deadline, call.ended())
+                    .await
+                    .is_err(),
+            );
         }
         self.verbs.forget_all();
         self.calls.clear();
@@ -136,7 +150,9 @@ impl Adapter {
     }
 
     async fn leak_check(&self) -> Answer {
-        let Some(baseline) = &self.baseline else { return Answer::ok() };
+        let Some(baseline) = &self.baseline else {
+            return Answer::ok();
+        };
         let deadline = Instant::now() + Duration::from_secs(2);
         loop {
             let mut answer = Answer::ok();
@@ -170,7 +186,10 @@ async fn start(api: Api, mut verb: Verb, cancel_after: Option<Duration>) -> Call
         if let Ok(Ok(stat)) = thread.recv() {
             wait_until_blocked(&stat);
         }
-        return Call { answer, abort: None };
+        return Call {
+            answer,
+            abort: None,
+        };
     }
     let task = tokio::spawn(async move {
         let answer = verb.await;
@@ -185,7 +204,10 @@ async fn start(api: Api, mut verb: Verb, cancel_after: Option<Duration>) -> Call
         });
     }
     tokio::task::yield_now().await;
-    Call { answer, abort: Some(abort) }
+    Call {
+        answer,
+        abort: Some(abort),
+    }
 }
 
 /// Waits until a call's thread blocks or exits. This ensures that calls start in the order in which
@@ -209,7 +231,10 @@ fn counts() -> Vec<(&'static str, usize)> {
     vec![
         ("threads", entries("/proc/self/task").count()),
         ("tasks", Handle::current().metrics().num_alive_tasks()),
-        ("sockets", entries("/proc/self/fd").filter(is_socket).count()),
+        (
+            "sockets",
+            entries("/proc/self/fd").filter(is_socket).count(),
+        ),
     ]
 }
 

@@ -6,8 +6,14 @@ use std::time::Duration;
 use ticketing::{Builder, Client};
 
 pub fn duration(fields: &Fields, name: &str) -> Option<Duration> {
-    let ms = fields.number(&format!("{name}_ms")).map(Duration::from_millis);
-    ms.or_else(|| fields.number(&format!("{name}_ns")).map(Duration::from_nanos))
+    let ms = fields
+        .number(&format!("{name}_ms"))
+        .map(Duration::from_millis);
+    ms.or_else(|| {
+        fields
+            .number(&format!("{name}_ns"))
+            .map(Duration::from_nanos)
+    })
 }
 
 /// Applies a request's options to an async or blocking builder.
@@ -68,8 +74,11 @@ macro_rules! acquire_of {
 
 pub fn builder_of(fields: &Fields) -> Result<Builder, Ended> {
     let mut builder = with_options!(Client::builder(), fields);
-    for (name, set) in [("url", Builder::url as fn(_, String) -> _), ("label", Builder::label), ("name", Builder::name)]
-    {
+    for (name, set) in [
+        ("url", Builder::url as fn(_, String) -> _),
+        ("label", Builder::label),
+        ("name", Builder::name),
+    ] {
         if let Some(text) = fields.text(name) {
             builder = set(builder, text);
         }
@@ -115,5 +124,8 @@ fn tls_of(fields: &Fields) -> Option<ticketing::Tls> {
     if let Some(name) = fields.text("tls_server_name") {
         tls = tls.server_name(name);
     }
-    ["tls_ca", "tls_cert", "tls_server_name"].iter().any(|name| fields.has(name)).then_some(tls)
+    ["tls_ca", "tls_cert", "tls_server_name"]
+        .iter()
+        .any(|name| fields.has(name))
+        .then_some(tls)
 }

@@ -16,7 +16,8 @@ use ticketing::{blocking, Client, Error, Holder, Kind, Lost, Ticket, TicketRef};
 const FEATURES: &str =
     "async,sync,codec_both,detach,async:cancel,async:cancel_after,scope,async:scope_cancel,background,\
                         renewal,events,forget,slow_hook,tls,mtls,unix,ipv6,fractional,contend";
-const ACQUIRING: &str = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text";
+const ACQUIRING: &str =
+    "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Api {
@@ -91,8 +92,12 @@ impl From<Malformed> for Ended {
 impl Ended {
     fn answer(self) -> Answer {
         match self {
-            Self::Client(error) => Answer::err(error.kind().as_str()).with("text", error.to_string().into_bytes()),
-            Self::Codec(malformed) => Answer::err("malformed").with("text", malformed.to_string().into_bytes()),
+            Self::Client(error) => {
+                Answer::err(error.kind().as_str()).with("text", error.to_string().into_bytes())
+            }
+            Self::Codec(malformed) => {
+                Answer::err("malformed").with("text", malformed.to_string().into_bytes())
+            }
             Self::Body => Answer::err("body"),
             Self::Answer(answer) => answer,
         }
@@ -138,16 +143,24 @@ impl Verbs {
 
     pub async fn run(self: Arc<Self>, verb: String, fields: Fields) -> Answer {
         let below_zero = |item: &Item| matches!(item, Item::Number(number) if *number < 0);
-        if fields.names().any(|name| name.ends_with("_ms") && fields.items(name).iter().any(below_zero)) {
+        if fields
+            .names()
+            .any(|name| name.ends_with("_ms") && fields.items(name).iter().any(below_zero))
+        {
             return Answer::unsupported(); // A std::time::Duration has no sign.
         }
         let done = match verb.as_str() {
-            "acquire" | "scope" | "contend" if !limit_fits(&fields) => Ok(Answer::err("invalid_argument")),
+            "acquire" | "scope" | "contend" if !limit_fits(&fields) => {
+                Ok(Answer::err("invalid_argument"))
+            }
             "hello" => Ok(Answer::ok()
                 .with("protocol", 1)
                 .with("language", "rust")
                 .with("client", ticketing::VERSION)
-                .with("runtime", concat!("edition2021-", env!("CARGO_PKG_VERSION")))
+                .with(
+                    "runtime",
+                    concat!("edition2021-", env!("CARGO_PKG_VERSION")),
+                )
                 .with("features", FEATURES)
                 .with("digest", SPEC_DIGEST)),
             "encode" => do_encode(&fields),
@@ -156,7 +169,10 @@ impl Verbs {
             "proof" => do_proof(&fields),
             "nonce" => do_nonce(&fields),
             "open" => self.open(&fields).await,
-            "acquire" => self.acquire(&fields).await.and_then(|named| self.name(&fields, named)),
+            "acquire" => self
+                .acquire(&fields)
+                .await
+                .and_then(|named| self.name(&fields, named)),
             "scope" => self.scope(&fields).await,
             "contend" => self.contend(&fields).await,
             "adopt" => self.adopt(&fields).await,
@@ -188,10 +204,18 @@ impl Verbs {
     pub fn api_of(&self, fields: &Fields) -> Api {
         let names = self.names();
         if fields.has("api") {
-            return if fields.word("api") == "sync" { Api::Blocking } else { Api::Async };
+            return if fields.word("api") == "sync" {
+                Api::Blocking
+            } else {
+                Api::Async
+            };
         }
         if let Some(named) = names.tickets.get(&fields.word("ticket")) {
-            return if matches!(named.handle, Handle::Blocking(_)) { Api::Blocking } else { Api::Async };
+            return if matches!(named.handle, Handle::Blocking(_)) {
+                Api::Blocking
+            } else {
+                Api::Async
+            };
         }
         match names.clients.get(&or(fields.word("client"), "c")) {
             Some((AnyClient::Blocking(_), _)) => Api::Blocking,
@@ -201,12 +225,20 @@ impl Verbs {
 
     fn client(&self, fields: &Fields) -> Result<(AnyClient, Seen), Ended> {
         let name = or(fields.word("client"), "c");
-        self.names().clients.get(&name).cloned().ok_or_else(|| wrong(&format!("no client is named {name}")))
+        self.names()
+            .clients
+            .get(&name)
+            .cloned()
+            .ok_or_else(|| wrong(&format!("no client is named {name}")))
     }
 
     fn ticket(&self, fields: &Fields) -> Result<Handle, Ended> {
         let name = or(fields.word("ticket"), "t");
-        let handle = self.names().tickets.get(&name).map(|named| named.handle.clone());
+        let handle = self
+            .names()
+            .tickets
+            .get(&name)
+            .map(|named| named.handle.clone());
         handle.ok_or_else(|| wrong(&format!("no ticket is named {name}")))
     }
 
@@ -214,7 +246,9 @@ impl Verbs {
         let answer = ticket_answer(&named.handle);
         let mut names = self.names();
         let replaced = names.tickets.insert(or(fields.word("as"), "t"), named);
-        names.kept.extend(replaced.and_then(|replaced| replaced.kept));
+        names
+            .kept
+            .extend(replaced.and_then(|replaced| replaced.kept));
         Ok(answer)
     }
 
@@ -234,7 +268,11 @@ impl Verbs {
         opened
             .into_iter()
             .map(|client| {
-                let api = if matches!(client, AnyClient::Async(_)) { Api::Async } else { Api::Blocking };
+                let api = if matches!(client, AnyClient::Async(_)) {
+                    Api::Async
+                } else {
+                    Api::Blocking
+                };
                 (api, Box::pin(close(client)) as Verb)
             })
             .collect()
@@ -255,13 +293,17 @@ impl Verbs {
         });
         let client = match self.api_of(fields) {
             Api::Async if fields.flag("lazy") => AnyClient::Async(builder.connect_lazy()?),
-            Api::Blocking if fields.flag("lazy") => AnyClient::Blocking(builder.connect_lazy_blocking()?),
+            Api::Blocking if fields.flag("lazy") => {
+                AnyClient::Blocking(builder.connect_lazy_blocking()?)
+            }
             Api::Async => AnyClient::Async(builder.connect().await?),
             Api::Blocking => AnyClient::Blocking(builder.connect_blocking()?),
         };
         let mut names = self.names();
         names.opened.push(client.clone());
-        names.clients.insert(or(fields.word("as"), "c"), (client, seen));
+        names
+            .clients
+            .insert(or(fields.word("as"), "c"), (client, seen));
         Ok(Answer::ok())
     }
 
@@ -271,23 +313,37 @@ impl Verbs {
         let key = fields.bytes("key").unwrap_or_default();
         match self.client(fields)?.0 {
             AnyClient::Async(client) if tries => {
-                let ticket = with_sharing!(with_options!(client.try_acquire(key), fields, lease), fields).await?;
+                let ticket = with_sharing!(
+                    with_options!(client.try_acquire(key), fields, lease),
+                    fields
+                )
+                .await?;
                 Ok(hold(ticket.ok_or_else(held)?))
             }
             AnyClient::Async(client) => Ok(hold(acquire_of!(client, fields, false).await?)),
             AnyClient::Blocking(client) if tries => {
-                let ticket = with_sharing!(with_options!(client.try_acquire(key), fields, lease), fields).call()?;
+                let ticket = with_sharing!(
+                    with_options!(client.try_acquire(key), fields, lease),
+                    fields
+                )
+                .call()?;
                 Ok(hold_blocking(ticket.ok_or_else(held)?))
             }
-            AnyClient::Blocking(client) => Ok(hold_blocking(acquire_of!(client, fields, false).wait()?)),
+            AnyClient::Blocking(client) => {
+                Ok(hold_blocking(acquire_of!(client, fields, false).wait()?))
+            }
         }
     }
 
     async fn adopt(&self, fields: &Fields) -> Done {
         let reference = fields.word("reference");
         let named = match self.client(fields)?.0 {
-            AnyClient::Async(client) => hold(with_options!(client.adopt(reference), fields, lease).await?),
-            AnyClient::Blocking(client) => hold_blocking(with_options!(client.adopt(reference), fields, lease).call()?),
+            AnyClient::Async(client) => {
+                hold(with_options!(client.adopt(reference), fields, lease).await?)
+            }
+            AnyClient::Blocking(client) => {
+                hold_blocking(with_options!(client.adopt(reference), fields, lease).call()?)
+            }
         };
         self.name(fields, named)
     }
@@ -329,7 +385,8 @@ impl Verbs {
             Handle::Async(ticket) => tokio::time::timeout(within, ticket.lost()).await.ok(),
             Handle::Blocking(ticket) => ticket.wait_lost(within),
         };
-        lost.map(|_| Answer::ok()).ok_or_else(|| Ended::Answer(Answer::err("pending")))
+        lost.map(|_| Answer::ok())
+            .ok_or_else(|| Ended::Answer(Answer::err("pending")))
     }
 
     async fn ping(&self, fields: &Fields) -> Done {
@@ -346,15 +403,33 @@ impl Verbs {
             AnyClient::Async(client) => client.inspect(key).await?,
             AnyClient::Blocking(client) => client.inspect(key)?,
         };
-        let numbers = |of: fn(&Holder) -> String| found.holders.iter().map(of).collect::<Vec<_>>().join(",");
-        let texts = |of: fn(&Holder) -> &str| found.holders.iter().map(|one| of(one).into()).collect::<Vec<Vec<u8>>>();
+        let numbers =
+            |of: fn(&Holder) -> String| found.holders.iter().map(of).collect::<Vec<_>>().join(",");
+        let texts = |of: fn(&Holder) -> &str| {
+            found
+                .holders
+                .iter()
+                .map(|one| of(one).into())
+                .collect::<Vec<Vec<u8>>>()
+        };
         Ok(Answer::ok()
             .with("holders", found.holder_count as u64)
             .with("waiters", found.waiter_count as u64)
             .with("paused_ms", found.paused_for.as_millis() as u64)
             .with("tokens", numbers(|holder| holder.token.to_string()))
-            .with("limits", numbers(|holder| holder.limit.unwrap_or(HOLDER_LIMIT_SHARED.into()).to_string()))
-            .with("remaining_ms", numbers(|holder| holder.remaining.as_millis().to_string()))
+            .with(
+                "limits",
+                numbers(|holder| {
+                    holder
+                        .limit
+                        .unwrap_or(HOLDER_LIMIT_SHARED.into())
+                        .to_string()
+                }),
+            )
+            .with(
+                "remaining_ms",
+                numbers(|holder| holder.remaining.as_millis().to_string()),
+            )
             .with("labels", texts(|holder| &holder.label))
             .with("names", texts(|holder| &holder.name)))
     }
@@ -375,17 +450,31 @@ impl Verbs {
             AnyClient::Async(client) => {
                 let scope = acquire_of!(client, fields, true).with_ticket(|ticket| async move {
                     ended.store(1, Ordering::SeqCst); // Stays set if the body is dropped while waiting.
-                    self.name(fields, Named { handle: Handle::Async(ticket), kept: None })?;
+                    self.name(
+                        fields,
+                        Named {
+                            handle: Handle::Async(ticket),
+                            kept: None,
+                        },
+                    )?;
                     tokio::time::sleep(hold).await;
                     finish()
                 });
                 scope.await
             }
-            AnyClient::Blocking(client) => acquire_of!(client, fields, true).with_ticket(|ticket| {
-                self.name(fields, Named { handle: Handle::Blocking(ticket.handle()), kept: None })?;
-                std::thread::sleep(hold);
-                finish()
-            }),
+            AnyClient::Blocking(client) => {
+                acquire_of!(client, fields, true).with_ticket(|ticket| {
+                    self.name(
+                        fields,
+                        Named {
+                            handle: Handle::Blocking(ticket.handle()),
+                            kept: None,
+                        },
+                    )?;
+                    std::thread::sleep(hold);
+                    finish()
+                })
+            }
         };
         let body = NAMES[usize::from(ended.load(Ordering::SeqCst))];
         match result {
@@ -418,11 +507,17 @@ impl Verbs {
 }
 
 fn hold(ticket: Ticket) -> Named {
-    Named { handle: Handle::Async(ticket.handle()), kept: Some(Kept::Async { _ticket: ticket }) }
+    Named {
+        handle: Handle::Async(ticket.handle()),
+        kept: Some(Kept::Async { _ticket: ticket }),
+    }
 }
 
 fn hold_blocking(ticket: blocking::Ticket) -> Named {
-    Named { handle: Handle::Blocking(ticket.handle()), kept: Some(Kept::Blocking { _ticket: ticket }) }
+    Named {
+        handle: Handle::Blocking(ticket.handle()),
+        kept: Some(Kept::Blocking { _ticket: ticket }),
+    }
 }
 
 fn or(word: String, without: &str) -> String {
@@ -465,6 +560,9 @@ fn ticket_answer(handle: &Handle) -> Answer {
 fn count(path: &str, token: u64) -> std::io::Result<()> {
     let number: u64 = std::fs::read_to_string(path)?.trim().parse().unwrap_or(0); // An empty file counts as 0.
     std::fs::write(path, (number + 1).to_string())?;
-    let mut tokens = std::fs::OpenOptions::new().append(true).create(true).open(format!("{path}.tokens"))?;
+    let mut tokens = std::fs::OpenOptions::new()
+        .append(true)
+        .create(true)
+        .open(format!("{path}.tokens"))?;
     writeln!(tokens, "{token}")
 }

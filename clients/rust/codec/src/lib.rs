@@ -1,11 +1,12 @@
 //! Encodes and decodes client and server frames, field by field. Used only by tests and the adapter.
 
 use ticketing::wire::constants_gen::{
-    client_body_bytes, server_body_bytes, CLIENT_MAC_BYTES, CLIENT_NONCE_BYTES, FINGERPRINT_BYTES, HEADER_BYTES,
-    HOLDER_LIMIT_MIN, KEY_BYTES_MAX, KEY_BYTES_MIN, LEASE_MS_MAX, LEASE_MS_MIN, OP_ACQUIRE, OP_ACQUIRE_LIMITED,
-    OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_HELLO, OP_INSPECT, OP_PING, OP_RELEASE, PROOF_BYTES, REPLY_CANCELLED,
-    REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER, REPLY_NOT_HELD,
-    REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED, REPLY_TIMED_OUT, REPLY_WELCOME, SET_KEYS_MAX, SET_KEYS_MIN,
+    client_body_bytes, server_body_bytes, CLIENT_MAC_BYTES, CLIENT_NONCE_BYTES, FINGERPRINT_BYTES,
+    HEADER_BYTES, HOLDER_LIMIT_MIN, KEY_BYTES_MAX, KEY_BYTES_MIN, LEASE_MS_MAX, LEASE_MS_MIN,
+    OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_HELLO, OP_INSPECT,
+    OP_PING, OP_RELEASE, PROOF_BYTES, REPLY_CANCELLED, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED,
+    REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING,
+    REPLY_RELEASED, REPLY_TIMED_OUT, REPLY_WELCOME, SET_KEYS_MAX, SET_KEYS_MIN,
 };
 use ticketing::wire::replies::{check_drop_reason, check_error_code, check_welcome, parse_holders};
 use ticketing::wire::{is_label, malformed, Malformed};
@@ -43,7 +44,13 @@ impl Sender {
         };
         match bounds {
             Some((low, high)) if (low..=high).contains(&length) => Ok(()),
-            _ => Err(malformed(layer, format!("a body of {length} bytes, which {} does not take", char::from(op)))),
+            _ => Err(malformed(
+                layer,
+                format!(
+                    "a body of {length} bytes, which {} does not take",
+                    char::from(op)
+                ),
+            )),
         }
     }
 }
@@ -63,7 +70,12 @@ struct Layout {
 }
 
 const fn layout(name: &'static str, op: u8, fixed: &'static [Field], tail: &'static str) -> Layout {
-    Layout { name, op, fixed, tail }
+    Layout {
+        name,
+        op,
+        fixed,
+        tail,
+    }
 }
 
 const REQUEST_ID: Field = Field::Integer("request_id", 8);
@@ -85,24 +97,53 @@ const WELCOME_FIELDS: &[Field] = &[
     Field::Raw("fingerprint", FINGERPRINT_BYTES),
     Field::Raw("proof", PROOF_BYTES),
 ];
-const HOLDERS_FIELDS: &[Field] =
-    &[REQUEST_ID, Field::Integer("holders", 4), Field::Integer("waiters", 4), Field::Integer("paused_ms", 4)];
+const HOLDERS_FIELDS: &[Field] = &[
+    REQUEST_ID,
+    Field::Integer("holders", 4),
+    Field::Integer("waiters", 4),
+    Field::Integer("paused_ms", 4),
+];
 
 const CLIENT_FRAMES: &[Layout] = &[
     layout("hello", OP_HELLO, HELLO_FIELDS, "label"),
-    layout("acquire", OP_ACQUIRE, &[REQUEST_ID, WAIT_MS, LEASE_MS], "key"),
-    layout("acquire_set", OP_ACQUIRE_SET, &[REQUEST_ID, WAIT_MS, LEASE_MS], "keys"),
-    layout("acquire_limited", OP_ACQUIRE_LIMITED, &[REQUEST_ID, WAIT_MS, LEASE_MS, Field::Integer("limit", 2)], "key"),
+    layout(
+        "acquire",
+        OP_ACQUIRE,
+        &[REQUEST_ID, WAIT_MS, LEASE_MS],
+        "key",
+    ),
+    layout(
+        "acquire_set",
+        OP_ACQUIRE_SET,
+        &[REQUEST_ID, WAIT_MS, LEASE_MS],
+        "keys",
+    ),
+    layout(
+        "acquire_limited",
+        OP_ACQUIRE_LIMITED,
+        &[REQUEST_ID, WAIT_MS, LEASE_MS, Field::Integer("limit", 2)],
+        "key",
+    ),
     layout("inspect", OP_INSPECT, &[REQUEST_ID], "key"),
     layout("release", OP_RELEASE, &[REQUEST_ID, TOKEN], "key"),
     layout("extend", OP_EXTEND, &[REQUEST_ID, TOKEN, LEASE_MS], "key"),
-    layout("cancel", OP_CANCEL, &[REQUEST_ID, Field::Integer("acquire_id", 8)], "key"),
+    layout(
+        "cancel",
+        OP_CANCEL,
+        &[REQUEST_ID, Field::Integer("acquire_id", 8)],
+        "key",
+    ),
     layout("ping", OP_PING, &[ECHO], ""),
 ];
 
 const SERVER_FRAMES: &[Layout] = &[
     layout("welcome", REPLY_WELCOME, WELCOME_FIELDS, "leader"),
-    layout("granted", REPLY_GRANTED, &[REQUEST_ID, TOKEN, Field::Integer("waited_ms", 4)], ""),
+    layout(
+        "granted",
+        REPLY_GRANTED,
+        &[REQUEST_ID, TOKEN, Field::Integer("waited_ms", 4)],
+        "",
+    ),
     layout("timed_out", REPLY_TIMED_OUT, &[REQUEST_ID], ""),
     layout("overloaded", REPLY_OVERLOADED, &[REQUEST_ID], ""),
     layout("released", REPLY_RELEASED, &[REQUEST_ID], ""),
@@ -110,9 +151,19 @@ const SERVER_FRAMES: &[Layout] = &[
     layout("extended", REPLY_EXTENDED, &[REQUEST_ID, LEASE_MS], ""),
     layout("cancelled", REPLY_CANCELLED, &[REQUEST_ID], ""),
     layout("holders", REPLY_HOLDERS, HOLDERS_FIELDS, "oldest"),
-    layout("dropped", REPLY_DROPPED, &[TOKEN, Field::Integer("reason", 1)], ""),
+    layout(
+        "dropped",
+        REPLY_DROPPED,
+        &[TOKEN, Field::Integer("reason", 1)],
+        "",
+    ),
     layout("leader", REPLY_LEADER, &[], "leader"),
-    layout("error", REPLY_ERROR, &[REQUEST_ID, Field::Integer("code", 1)], "text"),
+    layout(
+        "error",
+        REPLY_ERROR,
+        &[REQUEST_ID, Field::Integer("code", 1)],
+        "text",
+    ),
     layout("ping", REPLY_PING, &[ECHO], ""),
 ];
 
@@ -120,11 +171,16 @@ const SERVER_FRAMES: &[Layout] = &[
 /// no others.
 pub fn encode(from: Sender, name: &str, values: &[(&str, Value)]) -> Result<Vec<u8>, Malformed> {
     let Some(layout) = from.layouts().iter().find(|layout| layout.name == name) else {
-        return Err(malformed("frame", format!("{from:?} sends no frame {name:?}")));
+        return Err(malformed(
+            "frame",
+            format!("{from:?} sends no frame {name:?}"),
+        ));
     };
     let value = |wanted: &str| {
         let found = values.iter().find(|(name, _)| *name == wanted);
-        found.map(|(_, value)| value).ok_or_else(|| malformed("body", format!("{name} lacks {wanted}")))
+        found
+            .map(|(_, value)| value)
+            .ok_or_else(|| malformed("body", format!("{name} lacks {wanted}")))
     };
     let mut frame = vec![layout.op, 0, 0];
     for field in layout.fixed {
@@ -132,7 +188,12 @@ pub fn encode(from: Sender, name: &str, values: &[(&str, Value)]) -> Result<Vec<
             Field::Integer(name, size) => push_integer(&mut frame, name, size, value(name)?)?,
             Field::Raw(name, size) => match value(name)? {
                 Value::Bytes(bytes) if bytes.len() == size => frame.extend_from_slice(bytes),
-                other => return Err(malformed("body", format!("{name} is {other:?}, not {size} bytes"))),
+                other => {
+                    return Err(malformed(
+                        "body",
+                        format!("{name} is {other:?}, not {size} bytes"),
+                    ))
+                }
             },
         }
     }
@@ -144,7 +205,10 @@ pub fn encode(from: Sender, name: &str, values: &[(&str, Value)]) -> Result<Vec<
         }
     }
     if values.len() != layout.fixed.len() + usize::from(!layout.tail.is_empty()) {
-        return Err(malformed("body", format!("{name} does not take all of these {} fields", values.len())));
+        return Err(malformed(
+            "body",
+            format!("{name} does not take all of these {} fields", values.len()),
+        ));
     }
     let length = frame.len() - HEADER_BYTES;
     from.check_length("body", layout.op, length)?;
@@ -154,21 +218,33 @@ pub fn encode(from: Sender, name: &str, values: &[(&str, Value)]) -> Result<Vec<
     Ok(frame)
 }
 
-fn push_integer(frame: &mut Vec<u8>, name: &str, size: usize, value: &Value) -> Result<(), Malformed> {
+fn push_integer(
+    frame: &mut Vec<u8>,
+    name: &str,
+    size: usize,
+    value: &Value,
+) -> Result<(), Malformed> {
     match value {
         Value::Number(number) if size == 8 || number >> (8 * size) == 0 => {
             frame.extend_from_slice(&number.to_be_bytes()[8 - size..]);
             Ok(())
         }
-        other => Err(malformed("body", format!("{name} is {other:?}, which does not fit {size} bytes"))),
+        other => Err(malformed(
+            "body",
+            format!("{name} is {other:?}, which does not fit {size} bytes"),
+        )),
     }
 }
 
 fn push_keys(frame: &mut Vec<u8>, keys: &[Vec<u8>]) -> Result<(), Malformed> {
-    let count = u8::try_from(keys.len()).map_err(|_| malformed("body", format!("{} keys", keys.len())))?;
+    let count =
+        u8::try_from(keys.len()).map_err(|_| malformed("body", format!("{} keys", keys.len())))?;
     frame.push(count);
     for key in keys {
-        frame.push(u8::try_from(key.len()).map_err(|_| malformed("body", format!("a key of {} bytes", key.len())))?);
+        frame.push(
+            u8::try_from(key.len())
+                .map_err(|_| malformed("body", format!("a key of {} bytes", key.len())))?,
+        );
         frame.extend_from_slice(key);
     }
     Ok(())
@@ -176,9 +252,14 @@ fn push_keys(frame: &mut Vec<u8>, keys: &[Vec<u8>]) -> Result<(), Malformed> {
 
 /// Decodes one complete frame into its name and fields.
 pub fn decode(from: Sender, frame: &[u8]) -> Result<(&'static str, Fields), Malformed> {
-    let op = *frame.first().ok_or_else(|| malformed("stream", "no bytes"))?;
+    let op = *frame
+        .first()
+        .ok_or_else(|| malformed("stream", "no bytes"))?;
     let Some(layout) = from.layouts().iter().find(|layout| layout.op == op) else {
-        return Err(malformed("frame", format!("{from:?} sends no op 0x{op:02x}")));
+        return Err(malformed(
+            "frame",
+            format!("{from:?} sends no op 0x{op:02x}"),
+        ));
     };
     if frame.len() < HEADER_BYTES {
         return Err(malformed("stream", "the header is cut off"));
@@ -187,7 +268,10 @@ pub fn decode(from: Sender, frame: &[u8]) -> Result<(&'static str, Fields), Malf
     from.check_length("frame", op, length)?;
     let mut body = &frame[HEADER_BYTES..];
     if body.len() != length {
-        return Err(malformed("stream", format!("the body has {} bytes, not {length}", body.len())));
+        return Err(malformed(
+            "stream",
+            format!("the body has {} bytes, not {length}", body.len()),
+        ));
     }
     let mut fields = Fields::new();
     for field in layout.fixed {
@@ -195,7 +279,9 @@ pub fn decode(from: Sender, frame: &[u8]) -> Result<(&'static str, Fields), Malf
         let (data, rest) = body.split_at(size);
         body = rest;
         let value = match field {
-            Field::Integer(..) => Value::Number(data.iter().fold(0, |all, &byte| all << 8 | u64::from(byte))),
+            Field::Integer(..) => {
+                Value::Number(data.iter().fold(0, |all, &byte| all << 8 | u64::from(byte)))
+            }
             Field::Raw(..) => Value::Bytes(data.to_vec()),
         };
         check_value(from, layout.name, name, &value, &fields)?;
@@ -206,7 +292,10 @@ pub fn decode(from: Sender, frame: &[u8]) -> Result<(&'static str, Fields), Malf
         "keys" => fields.push(("keys", Value::Keys(parse_keys(body)?))),
         tail => {
             if tail == "label" && !is_label(body, frame[HEADER_BYTES]) {
-                return Err(malformed("body", "the label has characters that the hello's version forbids"));
+                return Err(malformed(
+                    "body",
+                    "the label has characters that the hello's version forbids",
+                ));
             }
             if tail == "oldest" {
                 parse_holders(body)?;
@@ -217,23 +306,36 @@ pub fn decode(from: Sender, frame: &[u8]) -> Result<(&'static str, Fields), Malf
     Ok((layout.name, fields))
 }
 
-fn check_value(from: Sender, frame: &str, name: &str, value: &Value, before: &Fields) -> Result<(), Malformed> {
-    let Value::Number(number) = *value else { return Ok(()) };
+fn check_value(
+    from: Sender,
+    frame: &str,
+    name: &str,
+    value: &Value,
+    before: &Fields,
+) -> Result<(), Malformed> {
+    let Value::Number(number) = *value else {
+        return Ok(());
+    };
     let byte = u8::try_from(number).unwrap_or(u8::MAX);
     match (from, frame, name) {
         (Sender::Client, _, "lease_ms") => {
             if !(u64::from(LEASE_MS_MIN)..=u64::from(LEASE_MS_MAX)).contains(&number) {
-                return Err(malformed("body", format!("lease_ms {number} is not {LEASE_MS_MIN} to {LEASE_MS_MAX}")));
+                return Err(malformed(
+                    "body",
+                    format!("lease_ms {number} is not {LEASE_MS_MIN} to {LEASE_MS_MAX}"),
+                ));
             }
             Ok(())
         }
-        (Sender::Client, _, "limit") if number < u64::from(HOLDER_LIMIT_MIN) => {
-            Err(malformed("body", format!("limit {number} is less than {HOLDER_LIMIT_MIN}")))
-        }
+        (Sender::Client, _, "limit") if number < u64::from(HOLDER_LIMIT_MIN) => Err(malformed(
+            "body",
+            format!("limit {number} is less than {HOLDER_LIMIT_MIN}"),
+        )),
         (Sender::Server, "welcome", "keepalive_s") => match before.first() {
-            Some((_, Value::Number(role))) => {
-                check_welcome(u8::try_from(*role).unwrap_or(u8::MAX), u16::try_from(number).unwrap_or(u16::MAX))
-            }
+            Some((_, Value::Number(role))) => check_welcome(
+                u8::try_from(*role).unwrap_or(u8::MAX),
+                u16::try_from(number).unwrap_or(u16::MAX),
+            ),
             _ => Ok(()),
         },
         (Sender::Server, "dropped", "reason") => check_drop_reason(byte),

@@ -5,9 +5,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ticketing_codec::{decode, encode, Sender, Value};
 use ticketing::wire::constants_gen::{INSPECT_HOLDERS_MAX, REPLY_HOLDERS};
 use ticketing::wire::replies::{frame_size, parse_holders, Reply};
+use ticketing_codec::{decode, encode, Sender, Value};
 
 fuzz_target!(|data: &[u8]| {
     let mut rest = data;
@@ -23,7 +23,13 @@ fuzz_target!(|data: &[u8]| {
             assert_eq!(listed.is_ok(), decode(Sender::Server, frame).is_ok());
             if let Ok(listed) = listed {
                 assert!(listed.len() <= INSPECT_HOLDERS_MAX);
-                assert_eq!(listed.iter().map(|holder| 15 + holder.label.len()).sum::<usize>(), reply.tail.len());
+                assert_eq!(
+                    listed
+                        .iter()
+                        .map(|holder| 15 + holder.label.len())
+                        .sum::<usize>(),
+                    reply.tail.len()
+                );
             }
         }
         if let Ok((name, fields)) = decode(Sender::Server, frame) {

@@ -4,8 +4,8 @@
 use super::urls::unescape;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    CLIENT_LEASE_MS_DEFAULT, HOLDER_LIMIT_MAX, HOLDER_LIMIT_SHARED, KEY_BYTES_MAX, SECRET_BYTES_MAX, SET_KEYS_MAX,
-    WAIT_MS_FOREVER, WAIT_MS_MAX,
+    CLIENT_LEASE_MS_DEFAULT, HOLDER_LIMIT_MAX, HOLDER_LIMIT_SHARED, KEY_BYTES_MAX,
+    SECRET_BYTES_MAX, SET_KEYS_MAX, WAIT_MS_FOREVER, WAIT_MS_MAX,
 };
 use std::fmt::Write;
 use std::sync::Arc;
@@ -25,9 +25,16 @@ impl AcquireOptions {
     /// specified.
     pub(crate) fn over(self, defaults: Self) -> (u32, u32, bool) {
         let lease_ms = self.lease_ms.or(defaults.lease_ms);
-        let auto_extend = self.auto_extend.or(defaults.auto_extend).unwrap_or(lease_ms.is_none());
+        let auto_extend = self
+            .auto_extend
+            .or(defaults.auto_extend)
+            .unwrap_or(lease_ms.is_none());
         let wait_ms = self.wait_ms.or(defaults.wait_ms).unwrap_or(WAIT_MS_FOREVER);
-        (lease_ms.unwrap_or(CLIENT_LEASE_MS_DEFAULT), wait_ms, auto_extend)
+        (
+            lease_ms.unwrap_or(CLIENT_LEASE_MS_DEFAULT),
+            wait_ms,
+            auto_extend,
+        )
     }
 }
 
@@ -47,12 +54,18 @@ impl Sharing {
     pub(crate) fn wire_limit(self) -> Result<u16, Error> {
         match (self.limit, self.shared) {
             (None, false) => Ok(EXCLUSIVE),
-            _ if self.is_set => Err(Error::invalid("a set is always exclusive: limit and shared are for a single key")),
-            (Some(_), true) => Err(Error::invalid("limit and shared can't be combined: a reader has no limit")),
+            _ if self.is_set => Err(Error::invalid(
+                "a set is always exclusive: limit and shared are for a single key",
+            )),
+            (Some(_), true) => Err(Error::invalid(
+                "limit and shared can't be combined: a reader has no limit",
+            )),
             (None, true) => Ok(HOLDER_LIMIT_SHARED),
             (Some(limit), false) => match u16::try_from(limit) {
                 Ok(limit @ EXCLUSIVE..=HOLDER_LIMIT_MAX) => Ok(limit),
-                _ => Err(Error::invalid(format!("the limit must be 1 to {HOLDER_LIMIT_MAX} (got {limit})"))),
+                _ => Err(Error::invalid(format!(
+                    "the limit must be 1 to {HOLDER_LIMIT_MAX} (got {limit})"
+                ))),
             },
         }
     }
@@ -85,12 +98,20 @@ pub(crate) fn wire_set(mut keys: Vec<Vec<u8>>, prefix: &[u8]) -> Result<SentAndS
 
 fn check_key(key: &[u8], prefix: &[u8]) -> Result<(), Error> {
     if key.is_empty() {
-        return Err(Error::invalid(format!("the key is empty: it must have 1 to {KEY_BYTES_MAX} bytes")));
+        return Err(Error::invalid(format!(
+            "the key is empty: it must have 1 to {KEY_BYTES_MAX} bytes"
+        )));
     }
     let length = prefix.len() + key.len();
     if length > KEY_BYTES_MAX {
-        let counted = if prefix.is_empty() { "" } else { " with its prefix" };
-        return Err(Error::invalid(format!("the key has {length} bytes{counted}: the limit is {KEY_BYTES_MAX}")));
+        let counted = if prefix.is_empty() {
+            ""
+        } else {
+            " with its prefix"
+        };
+        return Err(Error::invalid(format!(
+            "the key has {length} bytes{counted}: the limit is {KEY_BYTES_MAX}"
+        )));
     }
     Ok(())
 }
@@ -112,7 +133,9 @@ pub(crate) fn whole_ms(name: &str, value: Duration) -> Result<u32, Error> {
         Ok(ms) if ms <= WAIT_MS_MAX => Ok(ms),
         _ => {
             let most = Duration::from_millis(u64::from(WAIT_MS_MAX));
-            Err(Error::invalid(format!("{name} must be at most {most:?} (got {value:?})")))
+            Err(Error::invalid(format!(
+                "{name} must be at most {most:?} (got {value:?})"
+            )))
         }
     }
 }
@@ -159,19 +182,27 @@ pub(crate) fn format_reference(token: u64, key: &[u8]) -> String {
 pub(crate) fn parse_reference(reference: &str) -> Result<(u64, Vec<u8>), Error> {
     let parse = || {
         let (digits, escaped) = reference.split_once(':')?;
-        let token: u64 = digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())??;
+        let token: u64 = digits
+            .bytes()
+            .all(|digit| digit.is_ascii_digit())
+            .then(|| digits.parse().ok())??;
         let key = unescape(escaped, is_unreserved)?;
         (token != 0 && !key.is_empty() && key.len() <= KEY_BYTES_MAX).then_some((token, key))
     };
     parse().ok_or_else(|| {
-        Error::invalid(format!("the reference {reference:?} did not come from hand_over: <token>:<key>"))
+        Error::invalid(format!(
+            "the reference {reference:?} did not come from hand_over: <token>:<key>"
+        ))
     })
 }
 
 /// Validates a secret. Error messages never include the secret.
 pub(crate) fn check_secret(secret: &[u8]) -> Result<(), Error> {
     if secret.len() > SECRET_BYTES_MAX {
-        return Err(Error::invalid(format!("the secret has {} bytes: the limit is {SECRET_BYTES_MAX}", secret.len())));
+        return Err(Error::invalid(format!(
+            "the secret has {} bytes: the limit is {SECRET_BYTES_MAX}",
+            secret.len()
+        )));
     }
     if secret.iter().any(|byte| b"\0\r\n".contains(byte)) {
         return Err(Error::invalid("the secret contains a NUL or a line break"));
@@ -181,11 +212,22 @@ pub(crate) fn check_secret(secret: &[u8]) -> Result<(), Error> {
 
 /// Sanitises untrusted text by replacing everything except printable ASCII with `?`.
 pub(crate) fn sanitised(text: &[u8]) -> String {
-    text.iter().map(|&byte| if (0x20..=0x7e).contains(&byte) { char::from(byte) } else { '?' }).collect()
+    text.iter()
+        .map(|&byte| {
+            if (0x20..=0x7e).contains(&byte) {
+                char::from(byte)
+            } else {
+                '?'
+            }
+        })
+        .collect()
 }
 
 /// Formats keys for use in a message.
 pub(crate) fn quoted(keys: &[Vec<u8>]) -> String {
-    let parts: Vec<String> = keys.iter().map(|key| format!("\"{}\"", key.escape_ascii())).collect();
+    let parts: Vec<String> = keys
+        .iter()
+        .map(|key| format!("\"{}\"", key.escape_ascii()))
+        .collect();
     parts.join(", ")
 }

@@ -8,8 +8,8 @@ use super::tickets::TicketKey;
 use super::Core;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    CLIENT_WAIT_WARNING_MS, HOLDER_LIMIT_SHARED, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_EXTEND, OP_INSPECT,
-    OP_PING, WAIT_MS_FOREVER, WAIT_MS_TRY,
+    CLIENT_WAIT_WARNING_MS, HOLDER_LIMIT_SHARED, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET,
+    OP_EXTEND, OP_INSPECT, OP_PING, WAIT_MS_FOREVER, WAIT_MS_TRY,
 };
 use crate::wire::requests as frames;
 use std::sync::Arc;
@@ -18,30 +18,55 @@ use std::sync::Arc;
 pub(crate) enum Command {
     Open,
     Close,
-    Acquire { keys: Vec<Vec<u8>>, limit: u16, options: AcquireOptions },
-    Adopt { reference: String, options: AcquireOptions },
-    Inspect { key: Vec<u8> },
+    Acquire {
+        keys: Vec<Vec<u8>>,
+        limit: u16,
+        options: AcquireOptions,
+    },
+    Adopt {
+        reference: String,
+        options: AcquireOptions,
+    },
+    Inspect {
+        key: Vec<u8>,
+    },
     Ping,
-    Extend { ticket: TicketKey, lease_ms: Option<u32> },
-    Release { ticket: TicketKey },
+    Extend {
+        ticket: TicketKey,
+        lease_ms: Option<u32>,
+    },
+    Release {
+        ticket: TicketKey,
+    },
 }
 
 impl Core {
     /// Starts a call. If the call can be cancelled, returns a handle to pass to `abandon`. A call
     /// that fails immediately does not consume a request id.
-    pub(crate) fn start(&mut self, command: Command, call: &Call, now_ns: i64) -> Result<Option<RequestKey>, Error> {
+    pub(crate) fn start(
+        &mut self,
+        command: Command,
+        call: &Call,
+        now_ns: i64,
+    ) -> Result<Option<RequestKey>, Error> {
         let call = call.clone();
         match command {
             Command::Open => self.open(call, now_ns),
             Command::Close => self.close(Some(call), now_ns),
             Command::Release { ticket } => self.release_ticket(ticket, Some(call), now_ns),
-            Command::Acquire { keys, limit, options } => {
-                return self.acquire(keys, limit, options, call, now_ns).map(Some)
+            Command::Acquire {
+                keys,
+                limit,
+                options,
+            } => return self.acquire(keys, limit, options, call, now_ns).map(Some),
+            Command::Adopt { reference, options } => {
+                return self.adopt(&reference, options, call, now_ns).map(Some)
             }
-            Command::Adopt { reference, options } => return self.adopt(&reference, options, call, now_ns).map(Some),
             Command::Inspect { key } => return self.inspect(key, call, now_ns).map(Some),
             Command::Ping => return self.ping(call, now_ns).map(Some),
-            Command::Extend { ticket, lease_ms } => return Ok(Some(self.extend(ticket, lease_ms, call, now_ns))),
+            Command::Extend { ticket, lease_ms } => {
+                return Ok(Some(self.extend(ticket, lease_ms, call, now_ns)))
+            }
         }
         Ok(None)
     }
@@ -56,15 +81,24 @@ impl Core {
     ) -> Result<RequestKey, Error> {
         let mut request = Request::new(OP_ACQUIRE, Some(call), now_ns, self.stalled_ns);
         (request.keys, request.shown_keys) = wire_set(keys, &self.settings.key_prefix)?;
-        (request.lease_ms, request.wait_ms, request.auto_extend) = options.over(self.settings.defaults);
+        (request.lease_ms, request.wait_ms, request.auto_extend) =
+            options.over(self.settings.defaults);
         self.check_open()?;
         request.id = self.take_id();
         let (id, wait_ms, lease_ms) = (request.id, request.wait_ms, request.lease_ms);
         request.limit = limit;
         (request.op, request.frame) = match &*request.keys {
-            [key] if limit == EXCLUSIVE => (OP_ACQUIRE, frames::acquire(id, wait_ms, lease_ms, key)),
-            [key] => (OP_ACQUIRE_LIMITED, frames::acquire_limited(id, wait_ms, lease_ms, limit, key)),
-            keys => (OP_ACQUIRE_SET, frames::acquire_set(id, wait_ms, lease_ms, keys)),
+            [key] if limit == EXCLUSIVE => {
+                (OP_ACQUIRE, frames::acquire(id, wait_ms, lease_ms, key))
+            }
+            [key] => (
+                OP_ACQUIRE_LIMITED,
+                frames::acquire_limited(id, wait_ms, lease_ms, limit, key),
+            ),
+            keys => (
+                OP_ACQUIRE_SET,
+                frames::acquire_set(id, wait_ms, lease_ms, keys),
+            ),
         };
         let key = self.requests.insert(request);
         self.set_wait_bounds(key);
@@ -88,7 +122,8 @@ impl Core {
             request.warn_ns = request.called_ns + i64::from(CLIENT_WAIT_WARNING_MS) * NS_PER_MS;
         }
         let due_ns = request.bound_ns.min(request.warn_ns);
-        self.deadlines.set(&mut request.alarm, Owner::Request(key), due_ns);
+        self.deadlines
+            .set(&mut request.alarm, Owner::Request(key), due_ns);
     }
 
     pub(super) fn reply_timeout_ns(&self) -> i64 {
@@ -103,7 +138,8 @@ impl Core {
     pub(super) fn set_bound(&mut self, key: RequestKey, bound_ns: i64) {
         let request = &mut self.requests[key];
         request.bound_ns = bound_ns;
-        self.deadlines.set(&mut request.alarm, Owner::Request(key), bound_ns);
+        self.deadlines
+            .set(&mut request.alarm, Owner::Request(key), bound_ns);
     }
 
     /// Takes over a ticket that another client handed over.
@@ -162,7 +198,10 @@ impl Core {
 
     /// Sets the request's alarm to fire `overrun_ns` nanoseconds after the request's deadline.
     pub(super) fn set_overrun(&mut self, key: RequestKey, overrun_ns: i64) {
-        let due_ns = self.with_stalls(key, self.requests[key].bound_ns).saturating_add(overrun_ns);
-        self.deadlines.set(&mut self.requests[key].alarm, Owner::Request(key), due_ns);
+        let due_ns = self
+            .with_stalls(key, self.requests[key].bound_ns)
+            .saturating_add(overrun_ns);
+        self.deadlines
+            .set(&mut self.requests[key].alarm, Owner::Request(key), due_ns);
     }
 }

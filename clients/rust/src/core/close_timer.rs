@@ -18,7 +18,12 @@ pub(super) struct CloseTimer {
 
 impl CloseTimer {
     pub(super) fn new(now_ns: i64) -> Self {
-        Self { failed_rounds: 0, called_ns: now_ns, due_ns: now_ns, end_ns: now_ns + TIMEOUT_NS }
+        Self {
+            failed_rounds: 0,
+            called_ns: now_ns,
+            due_ns: now_ns,
+            end_ns: now_ns + TIMEOUT_NS,
+        }
     }
 
     /// Returns when to tick again, or `None` if the time is up.

@@ -53,7 +53,14 @@ impl Deadlines {
     /// Returns the tickets whose deadlines have passed.
     pub(crate) fn due_tickets(&self, now_ns: i64) -> Vec<TicketKey> {
         let due = self.owners.range(..=(now_ns, u64::MAX));
-        due.filter_map(|(_, owner)| if let Owner::Ticket(key) = owner { Some(*key) } else { None }).collect()
+        due.filter_map(|(_, owner)| {
+            if let Owner::Ticket(key) = owner {
+                Some(*key)
+            } else {
+                None
+            }
+        })
+        .collect()
     }
 
     pub(crate) fn clear(&mut self, alarm: &mut Alarm) {
@@ -64,7 +71,9 @@ impl Deadlines {
 
     /// Returns the earliest deadline, or [`NEVER`] if there is none.
     pub(crate) fn next_ns(&self) -> i64 {
-        self.owners.first_key_value().map_or(NEVER, |((due_ns, _), _)| *due_ns)
+        self.owners
+            .first_key_value()
+            .map_or(NEVER, |((due_ns, _), _)| *due_ns)
     }
 
     /// Removes the earliest expired deadline and returns its owner. The owner's `Alarm` still holds

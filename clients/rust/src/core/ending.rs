@@ -11,8 +11,8 @@ use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{
-    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_WAIT_OVERRUN_MS, OP_ACQUIRE_LIMITED, OP_CANCEL,
-    OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
+    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_WAIT_OVERRUN_MS, OP_ACQUIRE_LIMITED,
+    OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
 };
 use crate::wire::requests as frames;
 use crate::wire::SHARING_VERSION;
@@ -118,7 +118,9 @@ impl Core {
                 let id = self.requests[key].id;
                 self.forget(id);
                 self.give_up(key, error.clone(), now_ns);
-            } else if let Some(Release::Unanswered(calls)) = ticket.map(|ticket| &mut self.tickets[ticket].release) {
+            } else if let Some(Release::Unanswered(calls)) =
+                ticket.map(|ticket| &mut self.tickets[ticket].release)
+            {
                 for call in std::mem::take(calls) {
                     self.settle_call(Some(call), Err(error.clone()));
                 }
@@ -133,7 +135,9 @@ impl Core {
     fn is_past_undoing(&self, key: RequestKey, now_ns: i64) -> bool {
         let request = &self.requests[key];
         let for_ms = request.lease_ms.max(CLIENT_AUTH_RETRY_FOR_MS_MIN);
-        let lease_ends_ns = request.ticket.map_or(0, |ticket| self.tickets[ticket].expires_ns);
+        let lease_ends_ns = request
+            .ticket
+            .map_or(0, |ticket| self.tickets[ticket].expires_ns);
         let until_ns = lease_ends_ns.max(request.called_ns + i64::from(for_ms) * NS_PER_MS);
         now_ns + i64::from(CLIENT_AUTH_RETRY_MS) * NS_PER_MS > until_ns
     }
@@ -143,7 +147,11 @@ impl Core {
         request.id = self.take_id();
         request.acquire_id = self.requests[acquire].id;
         request.lease_ms = self.requests[acquire].lease_ms;
-        request.frame = frames::cancel(request.id, request.acquire_id, &self.requests[acquire].keys[0]);
+        request.frame = frames::cancel(
+            request.id,
+            request.acquire_id,
+            &self.requests[acquire].keys[0],
+        );
         let key = self.requests.insert(request);
         self.issue(key, now_ns);
     }
@@ -151,15 +159,24 @@ impl Core {
     fn warn_of_long_wait(&mut self, key: RequestKey, now_ns: i64) {
         let request = &self.requests[key];
         let waited = Duration::from_secs(duration(now_ns - request.called_ns).as_secs());
-        let mut text = format!("still waiting for {} after {waited:?}", quoted(&request.shown_keys));
-        if request.keys.iter().any(|key| self.has_held_since(key, request.called_ns)) {
+        let mut text = format!(
+            "still waiting for {} after {waited:?}",
+            quoted(&request.shown_keys)
+        );
+        if request
+            .keys
+            .iter()
+            .any(|key| self.has_held_since(key, request.called_ns))
+        {
             text += ", which this client holds itself (locks are not reentrant)";
         }
         self.log(Level::WARN, text);
     }
 
     pub(super) fn request_due(&mut self, key: RequestKey, now_ns: i64) {
-        let Some(request) = self.requests.get(key) else { return };
+        let Some(request) = self.requests.get(key) else {
+            return;
+        };
         if now_ns >= request.warn_ns {
             self.requests[key].warn_ns = NEVER;
             if self.long_waits.begin(&mut self.requests[key]) {
@@ -170,12 +187,16 @@ impl Core {
         let request = &mut self.requests[key];
         if now_ns < bound_ns {
             let due_ns = bound_ns.min(request.warn_ns);
-            self.deadlines.set(&mut request.alarm, Owner::Request(key), due_ns);
+            self.deadlines
+                .set(&mut request.alarm, Owner::Request(key), due_ns);
         } else if request.op == OP_RELEASE {
             self.release_unanswered(key, now_ns);
         } else if !request.is_acquire() || request.wait_ms == WAIT_MS_TRY {
             let within = duration(self.reply_timeout_ns());
-            let error = Error::no_answer(format!("no answer within {within:?} ({})", self.why_unanswered()));
+            let error = Error::no_answer(format!(
+                "no answer within {within:?} ({})",
+                self.why_unanswered()
+            ));
             self.give_up(key, self.because_out_of_reach(error), now_ns);
         } else if !self.end_wait_if_over(key, now_ns) {
             self.set_overrun(key, OVERRUN_NS);
@@ -194,13 +215,23 @@ impl Core {
         if now_ns < self.with_stalls(key, request.bound_ns + overrun_ns) {
             return false;
         }
-        let text = format!("{}: no server answered ({})", self.tell_timed_out(key, now_ns), self.why_unanswered());
-        self.give_up(key, self.because_out_of_reach(Error::new(Kind::Timeout, text)), now_ns);
+        let text = format!(
+            "{}: no server answered ({})",
+            self.tell_timed_out(key, now_ns),
+            self.why_unanswered()
+        );
+        self.give_up(
+            key,
+            self.because_out_of_reach(Error::new(Kind::Timeout, text)),
+            now_ns,
+        );
         true
     }
 
     fn why_unanswered(&self) -> String {
-        self.round_failure.as_ref().map_or_else(|| self.link.address(), Error::to_string)
+        self.round_failure
+            .as_ref()
+            .map_or_else(|| self.link.address(), Error::to_string)
     }
 
     /// If no server is reachable, attaches the latest connection failure as the error's cause.
@@ -214,9 +245,19 @@ impl Core {
     /// Emits a timeout event for an acquire request, and returns the error to report to the caller.
     pub(super) fn tell_timed_out(&mut self, key: RequestKey, now_ns: i64) -> Error {
         let request = &self.requests[key];
-        let (keys, waited) = (request.shown_keys.clone(), duration(now_ns - request.called_ns));
-        let text = format!("the wait for {} ended after {} ms", quoted(&keys), request.wait_ms);
-        self.notify(|| Event::TimedOut { keys: keys.to_vec(), waited });
+        let (keys, waited) = (
+            request.shown_keys.clone(),
+            duration(now_ns - request.called_ns),
+        );
+        let text = format!(
+            "the wait for {} ended after {} ms",
+            quoted(&keys),
+            request.wait_ms
+        );
+        self.notify(|| Event::TimedOut {
+            keys: keys.to_vec(),
+            waited,
+        });
         Error::new(Kind::Timeout, text)
     }
 
@@ -250,7 +291,9 @@ impl Core {
 
     pub(super) fn tick_close(&mut self, now_ns: i64) {
         match self.close_timer.tick(now_ns) {
-            Some(due_ns) => self.deadlines.set(&mut self.close_alarm, Owner::Close, due_ns),
+            Some(due_ns) => self
+                .deadlines
+                .set(&mut self.close_alarm, Owner::Close, due_ns),
             None => self.finish_close(now_ns),
         }
     }
@@ -298,7 +341,12 @@ impl Core {
 
     /// Like `is_undoing`, but ignores requests after `id`.
     pub(crate) fn is_undoing_up_to(&self, id: u64) -> bool {
-        self.is_undoing() && self.unanswered.range(..=id).rev().any(|(_, key)| self.requests[*key].is_always_resent())
+        self.is_undoing()
+            && self
+                .unanswered
+                .range(..=id)
+                .rev()
+                .any(|(_, key)| self.requests[*key].is_always_resent())
     }
 
     /// Skips the back-off if a release or cancel request is unanswered, because the client is about
@@ -319,7 +367,10 @@ impl Core {
         self.has_exited = true;
         self.end_tickets(LostReason::Closed, self.settings.release_on_close);
         self.close(None, now_ns);
-        self.closed = Some(Error::new(Kind::Closed, "the client's runtime has shut down"));
+        self.closed = Some(Error::new(
+            Kind::Closed,
+            "the client's runtime has shut down",
+        ));
         self.connect_anew("the runtime is shutting down", now_ns);
         self.hurry(now_ns);
     }
@@ -329,7 +380,8 @@ impl Core {
     pub(crate) fn drop_ticket(&mut self, key: TicketKey, now_ns: i64) {
         if self.has_exited && self.has_ended() {
             let ticket = &self.tickets[key];
-            let is_unreleased = ticket.state == State::Lost && matches!(ticket.release, Release::NotAsked);
+            let is_unreleased =
+                ticket.state == State::Lost && matches!(ticket.release, Release::NotAsked);
             if is_unreleased && !ticket.gone && now_ns < ticket.expires_ns {
                 self.is_closing = true;
                 self.link.state = LinkState::Idle;
@@ -348,7 +400,10 @@ impl Core {
     pub(super) fn finish_close(&mut self, now_ns: i64) {
         self.is_closing = false;
         self.deadlines.clear(&mut self.close_alarm);
-        let closed = self.closed.clone().unwrap_or_else(|| Error::new(Kind::Closed, "the client is closed"));
+        let closed = self
+            .closed
+            .clone()
+            .unwrap_or_else(|| Error::new(Kind::Closed, "the client is closed"));
         self.end(closed, LostReason::Closed, now_ns);
         for call in std::mem::take(&mut self.closing) {
             self.settle_call(Some(call), Ok(()));
@@ -392,8 +447,12 @@ impl Core {
             self.deadlines.clear(&mut self.requests[key].alarm);
             let request = &self.requests[key];
             match request.op {
-                OP_RELEASE if !request.settled => self.release_ended(key, Some(error.clone()), now_ns),
-                OP_EXTEND if request.ticket.is_some() => self.extend_failed(key, error.clone(), now_ns),
+                OP_RELEASE if !request.settled => {
+                    self.release_ended(key, Some(error.clone()), now_ns)
+                }
+                OP_EXTEND if request.ticket.is_some() => {
+                    self.extend_failed(key, error.clone(), now_ns)
+                }
                 _ => self.fail(key, error.clone()),
             }
         }

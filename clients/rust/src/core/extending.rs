@@ -15,7 +15,13 @@ impl Core {
     /// Handles an explicit call to extend a lease. If the ticket already has an extend request in
     /// flight, the new request is queued behind it. `lease_ms` defaults to the ticket's lease
     /// duration.
-    pub(super) fn extend(&mut self, ticket: TicketKey, lease_ms: Option<u32>, call: Call, now_ns: i64) -> RequestKey {
+    pub(super) fn extend(
+        &mut self,
+        ticket: TicketKey,
+        lease_ms: Option<u32>,
+        call: Call,
+        now_ns: i64,
+    ) -> RequestKey {
         let lease_ms = lease_ms.unwrap_or(self.tickets[ticket].lease_ms);
         let key = self.new_extend(ticket, lease_ms, Purpose::Caller, Some(call), now_ns);
         if let Some(error) = self.not_usable(ticket, now_ns) {
@@ -52,11 +58,20 @@ impl Core {
         let keys = || quoted(&ticket.shown_keys);
         match ticket.state {
             State::Held => None,
-            state => Some(Error::new(Kind::NotHeld, format!("the ticket for {} is {}", keys(), state.in_words()))),
+            state => Some(Error::new(
+                Kind::NotHeld,
+                format!("the ticket for {} is {}", keys(), state.in_words()),
+            )),
         }
     }
 
-    pub(super) fn send_extend(&mut self, ticket: TicketKey, lease_ms: u32, purpose: Purpose, now_ns: i64) {
+    pub(super) fn send_extend(
+        &mut self,
+        ticket: TicketKey,
+        lease_ms: u32,
+        purpose: Purpose,
+        now_ns: i64,
+    ) {
         let key = self.new_extend(ticket, lease_ms, purpose, None, now_ns);
         self.issue_extend(ticket, key, now_ns);
     }
@@ -85,7 +100,9 @@ impl Core {
 
     /// Handles the reply to a successful extend request.
     pub(crate) fn extend_answered(&mut self, key: RequestKey, lease_ms: u32, now_ns: i64) {
-        let Some(ticket) = self.extend_ended(key) else { return };
+        let Some(ticket) = self.extend_ended(key) else {
+            return;
+        };
         let queued_ns = self.requests[key].queued_ns;
         if self.requests[key].settled {
             self.extend_settled(ticket, now_ns);
@@ -107,7 +124,11 @@ impl Core {
             let remaining = duration(self.remaining_ns(ticket, now_ns));
             let held = &self.tickets[ticket];
             let (keys, token) = (held.shown_keys.clone(), held.token);
-            self.notify(|| Event::Extended { keys: keys.to_vec(), token, remaining });
+            self.notify(|| Event::Extended {
+                keys: keys.to_vec(),
+                token,
+                remaining,
+            });
         }
         self.settle(key, Ok(Value::Nothing));
         self.extend_settled(ticket, now_ns);
@@ -116,7 +137,9 @@ impl Core {
     /// Handles a `not_held` reply to an extend request, which means that the ticket no longer
     /// exists.
     pub(super) fn extend_refused(&mut self, key: RequestKey, now_ns: i64) {
-        let Some(ticket) = self.extend_ended(key) else { return };
+        let Some(ticket) = self.extend_ended(key) else {
+            return;
+        };
         if self.requests[key].settled {
             self.extend_settled(ticket, now_ns);
             return;
@@ -139,8 +162,12 @@ impl Core {
     pub(super) fn extend_failed(&mut self, key: RequestKey, error: Error, now_ns: i64) {
         self.fail(key, error);
         let purpose = self.requests[key].purpose;
-        let was_extending = self.requests[key].ticket.is_some_and(|ticket| self.tickets[ticket].extending == Some(key));
-        let Some(ticket) = self.extend_ended(key) else { return };
+        let was_extending = self.requests[key]
+            .ticket
+            .is_some_and(|ticket| self.tickets[ticket].extending == Some(key));
+        let Some(ticket) = self.extend_ended(key) else {
+            return;
+        };
         let held = &mut self.tickets[ticket];
         let needed = held.auto_extend || purpose != Purpose::Caller;
         if was_extending && needed && matches!(held.state, State::Held | State::Confirming) {
@@ -153,15 +180,24 @@ impl Core {
     /// ticket, if any, and updates the ticket's deadline.
     fn extend_settled(&mut self, key: TicketKey, now_ns: i64) {
         while self.tickets[key].extending.is_none() {
-            let Some(deferred) = self.tickets[key].deferred.pop_front() else { break };
-            if self.requests.get(deferred).is_none_or(|request| request.settled) {
+            let Some(deferred) = self.tickets[key].deferred.pop_front() else {
+                break;
+            };
+            if self
+                .requests
+                .get(deferred)
+                .is_none_or(|request| request.settled)
+            {
                 continue;
             }
-            let late =
-                now_ns >= self.with_stalls(deferred, self.requests[deferred].called_ns + self.reply_timeout_ns());
-            let error = self
-                .not_usable(key, now_ns)
-                .or_else(|| late.then(|| Error::no_answer("an earlier extend was not answered in time")));
+            let late = now_ns
+                >= self.with_stalls(
+                    deferred,
+                    self.requests[deferred].called_ns + self.reply_timeout_ns(),
+                );
+            let error = self.not_usable(key, now_ns).or_else(|| {
+                late.then(|| Error::no_answer("an earlier extend was not answered in time"))
+            });
             match error {
                 Some(error) => self.fail(deferred, error),
                 None => self.issue_extend(key, deferred, now_ns),
@@ -184,7 +220,10 @@ impl Core {
         let keys = quoted(&ticket.shown_keys);
         self.fail_waiting(
             key,
-            &Error::new(Kind::NotHeld, format!("the ticket for {keys} was handed over during the call")),
+            &Error::new(
+                Kind::NotHeld,
+                format!("the ticket for {keys} was handed over during the call"),
+            ),
         );
         Ok(reference)
     }

@@ -10,9 +10,9 @@ use super::urls::{parse_address, Endpoint};
 use super::{Broken, Settings};
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
-    error, CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES, GREETING_BYTES,
-    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME, ROLE_FOLLOWER,
-    ROLE_LEADER, ROLE_UNKNOWN,
+    error, CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES,
+    GREETING_BYTES, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REPLY_ERROR, REPLY_LEADER, REPLY_PING,
+    REPLY_WELCOME, ROLE_FOLLOWER, ROLE_LEADER, ROLE_UNKNOWN,
 };
 use crate::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
 use crate::wire::replies::{check_error_code, check_welcome, frame_size, Reply};
@@ -48,7 +48,11 @@ impl Handshake {
         self.received.extend_from_slice(&data[..taken]);
         *data = &data[taken..];
         if !Greeting::may_begin(&self.received) {
-            let hint = if TLS_RECORDS.contains(&self.received[0]) { " (it speaks TLS: use ticketings://)" } else { "" };
+            let hint = if TLS_RECORDS.contains(&self.received[0]) {
+                " (it speaks TLS: use ticketings://)"
+            } else {
+                ""
+            };
             return Err(Broken::new(format!("no greeting from a ticketing server{hint}")).into());
         }
         if self.received.len() < GREETING_BYTES {
@@ -69,7 +73,12 @@ impl Handshake {
     }
 
     /// Returns the frame that answers the greeting. `hellos` counts all of the client's hellos.
-    pub(super) fn hello(&mut self, settings: &Settings, secret: Vec<u8>, hellos: &mut u32) -> Vec<u8> {
+    pub(super) fn hello(
+        &mut self,
+        settings: &Settings,
+        secret: Vec<u8>,
+        hellos: &mut u32,
+    ) -> Vec<u8> {
         *hellos += 1;
         self.nonce = client_nonce(&settings.seed, u64::from(*hellos));
         self.secret = secret;
@@ -84,14 +93,33 @@ impl Handshake {
     }
 
     /// Authenticates the server, and checks the fields of its welcome.
-    pub(super) fn check_welcome(&self, settings: &Settings, reply: &Reply<'_>) -> Result<Welcomed, Error> {
+    pub(super) fn check_welcome(
+        &self,
+        settings: &Settings,
+        reply: &Reply<'_>,
+    ) -> Result<Welcomed, Error> {
         let (role, keepalive_s) = (reply.code, reply.keepalive_s);
-        let welcome = Welcome { role, keepalive_s, fingerprint: reply.fingerprint, leader: reply.tail };
+        let welcome = Welcome {
+            role,
+            keepalive_s,
+            fingerprint: reply.fingerprint,
+            leader: reply.tail,
+        };
         if !welcome.is_proven(&self.secret, &self.received, &self.nonce, reply.proof) {
-            return Err(Error::new(Kind::Auth, "the server can't prove it knows the shared secret"));
+            return Err(Error::new(
+                Kind::Auth,
+                "the server can't prove it knows the shared secret",
+            ));
         }
-        if settings.fingerprint.is_some_and(|pinned| pinned != reply.fingerprint) {
-            let hex: String = reply.fingerprint.iter().map(|byte| format!("{byte:02x}")).collect();
+        if settings
+            .fingerprint
+            .is_some_and(|pinned| pinned != reply.fingerprint)
+        {
+            let hex: String = reply
+                .fingerprint
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect();
             let text = format!("the server belongs to another cluster: its fingerprint is {hex}");
             return Err(Error::new(Kind::Auth, text));
         }
@@ -100,8 +128,16 @@ impl Handshake {
         if role == ROLE_FOLLOWER && leader.is_none() {
             return Err(Broken::new("a follower did not name a leader").into());
         }
-        let fingerprint = reply.fingerprint.try_into().map_err(|_| Broken::new("a fingerprint of the wrong size"))?;
-        Ok(Welcomed { role, keepalive_s, fingerprint, leader })
+        let fingerprint = reply
+            .fingerprint
+            .try_into()
+            .map_err(|_| Broken::new("a fingerprint of the wrong size"))?;
+        Ok(Welcomed {
+            role,
+            keepalive_s,
+            fingerprint,
+            leader,
+        })
     }
 }
 
@@ -117,8 +153,14 @@ impl LinkContext<'_> {
             Ok(None) => return Ok(None),
             Err(error) => return Ok(self.drop_link(error, now_ns)),
         }
-        let secret = link.served_secret.as_ref().filter(|_| link.falls_back).unwrap_or(&self.settings.secret);
-        let hello = link.handshake.hello(self.settings, secret.clone(), &mut link.hellos);
+        let secret = link
+            .served_secret
+            .as_ref()
+            .filter(|_| link.falls_back)
+            .unwrap_or(&self.settings.secret);
+        let hello = link
+            .handshake
+            .hello(self.settings, secret.clone(), &mut link.hellos);
         link.outgoing.push(OutItem::Frame(hello));
         link.version = link.handshake.version;
         link.state = LinkState::HelloSent;
@@ -128,7 +170,8 @@ impl LinkContext<'_> {
 
     /// Consumes the first frame in `data`, or buffers the frame if it is incomplete.
     pub(super) fn read_next_frame<'a>(&mut self, data: &mut &'a [u8], now_ns: i64) -> Read<'a> {
-        let Some((frame, after)) = frame_size(data)?.and_then(|size| data.split_at_checked(size)) else {
+        let Some((frame, after)) = frame_size(data)?.and_then(|size| data.split_at_checked(size))
+        else {
             self.link.rest = std::mem::take(data).to_vec();
             return Ok(None);
         };
@@ -141,7 +184,9 @@ impl LinkContext<'_> {
         match (reply.op, state) {
             (REPLY_ERROR, _) => self.read_refusal(reply, now_ns),
             (REPLY_WELCOME, LinkState::HelloSent) => Ok(self.read_welcome(reply, now_ns)),
-            (REPLY_LEADER, LinkState::Ready | LinkState::Leaderless) => self.leader_moved(reply.tail, now_ns),
+            (REPLY_LEADER, LinkState::Ready | LinkState::Leaderless) => {
+                self.leader_moved(reply.tail, now_ns)
+            }
             (REPLY_PING, LinkState::Ready) if reply.id == KEEPALIVE_ECHO => {
                 if self.link.silence.pinged_ns.take().is_none() {
                     return Err(Broken::new("a reply to a ping that was not sent"));
@@ -150,7 +195,10 @@ impl LinkContext<'_> {
                 Ok(None)
             }
             (_, LinkState::Ready) => Ok(Some(News::Reply(*reply))),
-            (op, state) => Err(Broken::new(format!("unexpected frame {} in the state {state:?}", char::from(op)))),
+            (op, state) => Err(Broken::new(format!(
+                "unexpected frame {} in the state {state:?}",
+                char::from(op)
+            ))),
         }
     }
 
@@ -164,7 +212,9 @@ impl LinkContext<'_> {
         if !link.service.admits(&link.welcome, now_ns) {
             return self.reconnect("it belongs to another service than this client's", now_ns);
         }
-        let Welcomed { role, keepalive_s, .. } = link.welcome;
+        let Welcomed {
+            role, keepalive_s, ..
+        } = link.welcome;
         if role == ROLE_UNKNOWN {
             self.wait_for_leader(now_ns);
             return None;
@@ -177,7 +227,8 @@ impl LinkContext<'_> {
                 return self.reconnect(&reason, now_ns);
             }
         }
-        link.service.served(&link.address(), &link.welcome, self.effects);
+        link.service
+            .served(&link.address(), &link.welcome, self.effects);
         link.silence = Silence::new(keepalive_s, role == ROLE_LEADER, now_ns);
         link.silence.returned_ns = link.served_secret.is_some().then_some(now_ns);
         link.served_secret = Some(link.handshake.secret.clone());
@@ -196,7 +247,10 @@ impl LinkContext<'_> {
             return if reply.code == ERROR_NOT_SERVING {
                 Ok(self.not_serving(&text, now_ns))
             } else if closes {
-                Ok(Some(News::Refused { code: reply.code, text }))
+                Ok(Some(News::Refused {
+                    code: reply.code,
+                    text,
+                }))
             } else {
                 Err(Broken::new(format!("{name} without a request")))
             };
@@ -218,7 +272,9 @@ impl LinkContext<'_> {
 
     fn leader_moved(&mut self, leader: &[u8], now_ns: i64) -> Read<'static> {
         let named = leader_endpoint(leader)?;
-        let to = named.as_ref().map_or_else(|| "elsewhere".to_owned(), |leader| format!("to {leader}"));
+        let to = named
+            .as_ref()
+            .map_or_else(|| "elsewhere".to_owned(), |leader| format!("to {leader}"));
         if named.is_some() && !self.link.is_ready() {
             self.link.service.has_leader(&self.link.welcome);
         }
@@ -233,9 +289,14 @@ fn leader_endpoint(leader: &[u8]) -> Result<Option<Endpoint>, Broken> {
     if leader.is_empty() {
         return Ok(None);
     }
-    let named = std::str::from_utf8(leader).ok().and_then(|text| parse_address(text, None));
+    let named = std::str::from_utf8(leader)
+        .ok()
+        .and_then(|text| parse_address(text, None));
     match named {
         Some(named) => Ok(Some(named)),
-        None => Err(Broken::new(format!("the leader {:?} is not host:port", sanitised(leader)))),
+        None => Err(Broken::new(format!(
+            "the leader {:?} is not host:port",
+            sanitised(leader)
+        ))),
     }
 }

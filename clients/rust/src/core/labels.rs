@@ -17,7 +17,10 @@ impl Labels {
     pub(crate) fn from_name(name: &str) -> Self {
         let label = |keeps: fn(char) -> bool| {
             let mut label = String::new();
-            for character in name.chars().map(|character| if keeps(character) { character } else { '_' }) {
+            for character in name
+                .chars()
+                .map(|character| if keeps(character) { character } else { '_' })
+            {
                 if label.len() + character.len_utf8() + TAIL.len() > LABEL_BYTES_MAX {
                     break;
                 }
@@ -25,18 +28,29 @@ impl Labels {
             }
             label + TAIL
         };
-        Self { ascii: label(|c| c.is_ascii_graphic()).into_bytes(), text: label(|c| !c.is_control()) }
+        Self {
+            ascii: label(|c| c.is_ascii_graphic()).into_bytes(),
+            text: label(|c| !c.is_control()),
+        }
     }
 
     /// Validates a label that the program gave in full.
     pub(crate) fn explicit(text: String) -> Result<Self, Error> {
-        if !(LABEL_BYTES_MIN..=LABEL_BYTES_MAX).contains(&text.len()) || !is_label(text.as_bytes(), SHARING_VERSION) {
+        if !(LABEL_BYTES_MIN..=LABEL_BYTES_MAX).contains(&text.len())
+            || !is_label(text.as_bytes(), SHARING_VERSION)
+        {
             return Err(Error::invalid(format!(
                 "the label is {text:?}: it must have {LABEL_BYTES_MIN} to {LABEL_BYTES_MAX} bytes, and no control \
                  characters"
             )));
         }
-        Ok(Self { ascii: text.bytes().map(|byte| if byte.is_ascii_graphic() { byte } else { b'_' }).collect(), text })
+        Ok(Self {
+            ascii: text
+                .bytes()
+                .map(|byte| if byte.is_ascii_graphic() { byte } else { b'_' })
+                .collect(),
+            text,
+        })
     }
 
     pub(crate) fn for_version(&self, version: u8) -> &[u8] {
@@ -50,5 +64,12 @@ impl Labels {
 
 /// Decodes a name, replacing each invalid sequence with `_`.
 pub(crate) fn decode_name(name: &[u8]) -> String {
-    name.utf8_chunks().flat_map(|chunk| [chunk.valid(), if chunk.invalid().is_empty() { "" } else { "_" }]).collect()
+    name.utf8_chunks()
+        .flat_map(|chunk| {
+            [
+                chunk.valid(),
+                if chunk.invalid().is_empty() { "" } else { "_" },
+            ]
+        })
+        .collect()
 }

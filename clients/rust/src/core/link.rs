@@ -14,8 +14,9 @@ use super::urls::Endpoint;
 use super::{Broken, Settings};
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
-    CLIENT_AUTH_RETRY_MS, CLIENT_BACKOFF_RESET_MS, CLIENT_CONNECT_TIMEOUT_MS, CLIENT_CONNECT_TIMEOUT_SEVERAL_MS,
-    CLIENT_EXTRA_ROUND_DELAY_MS, CLIENT_HANDSHAKE_TIMEOUT_MS, CLIENT_NO_LEADER_WAIT_MS, CLIENT_RESOLVE_TIMEOUT_MS,
+    CLIENT_AUTH_RETRY_MS, CLIENT_BACKOFF_RESET_MS, CLIENT_CONNECT_TIMEOUT_MS,
+    CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_EXTRA_ROUND_DELAY_MS, CLIENT_HANDSHAKE_TIMEOUT_MS,
+    CLIENT_NO_LEADER_WAIT_MS, CLIENT_RESOLVE_TIMEOUT_MS,
 };
 use crate::wire::replies::Reply;
 use crate::wire::requests as frames;
@@ -130,7 +131,10 @@ impl Link {
     /// Returns whether a connection is open or being opened.
     pub(super) fn exists(&self) -> bool {
         use LinkState::{Connecting, HelloSent, Leaderless, Ready, Resolving};
-        matches!(self.state, Resolving | Connecting | HelloSent | Leaderless | Ready)
+        matches!(
+            self.state,
+            Resolving | Connecting | HelloSent | Leaderless | Ready
+        )
     }
 
     pub(super) fn take_serial(&mut self) -> u64 {
@@ -147,7 +151,9 @@ impl Link {
     }
 
     pub(super) fn address(&self) -> String {
-        self.rounds.endpoint().map_or_else(|| "no server".into(), Endpoint::to_string)
+        self.rounds
+            .endpoint()
+            .map_or_else(|| "no server".into(), Endpoint::to_string)
     }
 
     /// Returns whether the link is in a back-off period that ends after `deadline_ns`.
@@ -234,7 +240,9 @@ impl LinkContext<'_> {
     pub(super) fn close_link(&mut self) {
         self.stop_scouting();
         if self.link.exists() {
-            self.effects.push(Effect::Disconnect { serial: self.link.serial });
+            self.effects.push(Effect::Disconnect {
+                serial: self.link.serial,
+            });
         }
         self.link.state = LinkState::Ended;
         self.link.outgoing.clear();
@@ -253,7 +261,12 @@ impl LinkContext<'_> {
     }
 
     #[must_use]
-    pub(super) fn resolved(&mut self, serial: u64, addresses: Vec<SocketAddr>, now_ns: i64) -> Option<News<'static>> {
+    pub(super) fn resolved(
+        &mut self,
+        serial: u64,
+        addresses: Vec<SocketAddr>,
+        now_ns: i64,
+    ) -> Option<News<'static>> {
         if self.link.is_scout(serial) {
             self.scout_resolved(addresses, now_ns);
             return None;
@@ -267,7 +280,12 @@ impl LinkContext<'_> {
 
     /// Called when the transport has failed or closed.
     #[must_use]
-    pub(super) fn disconnected(&mut self, serial: u64, error: Error, now_ns: i64) -> Option<News<'static>> {
+    pub(super) fn disconnected(
+        &mut self,
+        serial: u64,
+        error: Error,
+        now_ns: i64,
+    ) -> Option<News<'static>> {
         if self.link.is_scout(serial) {
             self.scout_next(now_ns);
         }
@@ -281,7 +299,12 @@ impl LinkContext<'_> {
     ///
     /// Returns the bytes to pass to `next_news`. They are copied only if they have to be appended
     /// to a partially received frame.
-    pub(super) fn receive<'a>(&mut self, serial: u64, data: &'a [u8], now_ns: i64) -> Cow<'a, [u8]> {
+    pub(super) fn receive<'a>(
+        &mut self,
+        serial: u64,
+        data: &'a [u8],
+        now_ns: i64,
+    ) -> Cow<'a, [u8]> {
         if !self.link.is_current(serial) {
             return Cow::Borrowed(&[]);
         }
@@ -299,7 +322,12 @@ impl LinkContext<'_> {
 
     /// Consumes input until there is a result for the core to handle. Returns `None` if no input is
     /// left, or if the input came from a connection that has since been dropped.
-    pub(super) fn next_news<'a>(&mut self, serial: u64, unread: &mut &'a [u8], now_ns: i64) -> Option<News<'a>> {
+    pub(super) fn next_news<'a>(
+        &mut self,
+        serial: u64,
+        unread: &mut &'a [u8],
+        now_ns: i64,
+    ) -> Option<News<'a>> {
         while !unread.is_empty() && self.link.is_current(serial) {
             let read = if self.link.state == LinkState::Connecting {
                 self.read_greeting(unread, now_ns)
@@ -344,7 +372,8 @@ impl LinkContext<'_> {
     }
 
     pub(super) fn set_link_due(&mut self, due_ns: i64) {
-        self.deadlines.set(&mut self.link.alarm, Owner::Link, due_ns);
+        self.deadlines
+            .set(&mut self.link.alarm, Owner::Link, due_ns);
     }
 
     // Connection attempts.
@@ -385,7 +414,10 @@ impl LinkContext<'_> {
         link.handshake = Handshake::default();
         link.answered = false;
         link.falls_back = false;
-        let (serial, due_ns) = (link.serial, now_ns + i64::from(link.connect_ms()) * NS_PER_MS);
+        let (serial, due_ns) = (
+            link.serial,
+            now_ns + i64::from(link.connect_ms()) * NS_PER_MS,
+        );
         self.set_link_due(due_ns);
         self.effects.push(Effect::Connect { serial, attempt });
         None
@@ -404,7 +436,9 @@ impl LinkContext<'_> {
     /// Closes the connection from the client side.
     #[must_use]
     pub(super) fn drop_link(&mut self, error: Error, now_ns: i64) -> Option<News<'static>> {
-        self.effects.push(Effect::Disconnect { serial: self.link.serial });
+        self.effects.push(Effect::Disconnect {
+            serial: self.link.serial,
+        });
         self.leave_link(error, now_ns)
     }
 
@@ -415,7 +449,10 @@ impl LinkContext<'_> {
         self.deadlines.clear(&mut self.link.alarm);
         if self.link.state != LinkState::Ready {
             let link = &mut *self.link;
-            let is_new_secret = link.served_secret.as_ref().is_some_and(|served| *served != link.handshake.secret);
+            let is_new_secret = link
+                .served_secret
+                .as_ref()
+                .is_some_and(|served| *served != link.handshake.secret);
             let falls_back = is_new_secret && error.kind() == Kind::Auth;
             link.rounds.failed(error);
             if falls_back {
@@ -465,7 +502,10 @@ impl LinkContext<'_> {
     fn watch_silence(&mut self, awaits_reply: bool, now_ns: i64) -> Option<News<'static>> {
         match self.link.silence.judge(awaits_reply, now_ns) {
             Verdict::Wait => {}
-            Verdict::Ping => self.link.outgoing.push(OutItem::Frame(frames::ping(KEEPALIVE_ECHO))),
+            Verdict::Ping => self
+                .link
+                .outgoing
+                .push(OutItem::Frame(frames::ping(KEEPALIVE_ECHO))),
             Verdict::Scout => self.start_scouting(now_ns),
             Verdict::Dead => {
                 let silent = super::ending::duration(now_ns - self.link.silence.received_ns);

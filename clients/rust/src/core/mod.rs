@@ -85,7 +85,10 @@ impl From<crate::wire::Malformed> for Broken {
 
 impl From<Broken> for Error {
     fn from(Broken(why): Broken) -> Self {
-        Self::new(Kind::Connection, format!("the server broke the protocol: {why}"))
+        Self::new(
+            Kind::Connection,
+            format!("the server broke the protocol: {why}"),
+        )
     }
 }
 
@@ -182,7 +185,8 @@ impl Core {
 
     fn settle_call(&mut self, call: Option<Call>, outcome: Result<(), Error>) {
         if let Some(call) = call {
-            self.effects.push(Effect::Settled(call, outcome.map(|()| Value::Nothing)));
+            self.effects
+                .push(Effect::Settled(call, outcome.map(|()| Value::Nothing)));
         }
     }
 
@@ -197,8 +201,19 @@ impl Core {
     }
 
     fn link(&mut self) -> LinkContext<'_> {
-        let Self { link, settings, deadlines, effects, .. } = self;
-        LinkContext { link, settings, deadlines, effects }
+        let Self {
+            link,
+            settings,
+            deadlines,
+            effects,
+            ..
+        } = self;
+        LinkContext {
+            link,
+            settings,
+            deadlines,
+            effects,
+        }
     }
 
     /// Marks the link as ready even though there is no connection, so that a fake server can answer
@@ -251,7 +266,9 @@ impl Core {
             News::Reply(reply) => {
                 let news = match self.read_reply(&reply, now_ns) {
                     Ok(false) => return,
-                    Ok(true) => self.link().not_serving(&replies::said(reply.code, reply.tail), now_ns),
+                    Ok(true) => self
+                        .link()
+                        .not_serving(&replies::said(reply.code, reply.tail), now_ns),
                     Err(broken) => self.link().protocol_broken(broken, now_ns),
                 };
                 self.dispatch(news, now_ns);

@@ -19,9 +19,15 @@ impl Core {
 
     /// Ends a pending `open`. Its caller has stopped waiting, so only the log can say what failed.
     pub(super) fn cancel_open(&mut self, closed: Error) {
-        let Some(opening) = self.opening.take() else { return };
+        let Some(opening) = self.opening.take() else {
+            return;
+        };
         let rounds = &self.link.rounds;
-        if let Some(error) = self.round_failure.clone().or_else(|| rounds.has_failures().then(|| rounds.result())) {
+        if let Some(error) = self
+            .round_failure
+            .clone()
+            .or_else(|| rounds.has_failures().then(|| rounds.result()))
+        {
             self.log(Level::WARN, format!("connecting was cancelled: {error}"));
         }
         self.settle_call(Some(opening), Err(closed));
@@ -45,11 +51,25 @@ impl Core {
     /// Handles a lost connection: discards abandoned requests and times out overdue acquires.
     pub(super) fn link_is_down(&mut self, reason: &str, now_ns: i64) {
         let address = self.link.address();
-        self.log(Level::INFO, format!("disconnected from {address}: {reason}"));
-        self.notify(|| Event::Disconnected { address, reason: reason.to_owned() });
+        self.log(
+            Level::INFO,
+            format!("disconnected from {address}: {reason}"),
+        );
+        self.notify(|| Event::Disconnected {
+            address,
+            reason: reason.to_owned(),
+        });
         self.forget_given_up();
-        let confirming = self.held.values().filter_map(|key| self.tickets[*key].acquire);
-        let waiting: Vec<RequestKey> = self.unanswered.values().copied().chain(confirming).collect();
+        let confirming = self
+            .held
+            .values()
+            .filter_map(|key| self.tickets[*key].acquire);
+        let waiting: Vec<RequestKey> = self
+            .unanswered
+            .values()
+            .copied()
+            .chain(confirming)
+            .collect();
         for key in waiting {
             if self.requests[key].is_acquire() && !self.requests[key].settled {
                 self.end_wait_if_over(key, now_ns);
@@ -74,11 +94,18 @@ impl Core {
             }
             let opening = self.opening.take();
             self.settle_call(opening, Err(error.clone()));
-            let closed = Error::new(Kind::Closed, format!("the client could not be opened: {error}"));
+            let closed = Error::new(
+                Kind::Closed,
+                format!("the client could not be opened: {error}"),
+            );
             self.end(closed.because(error.clone()), LostReason::Closed, now_ns);
             return false;
         }
-        let level = if self.round_failure.is_none() { Level::WARN } else { Level::DEBUG };
+        let level = if self.round_failure.is_none() {
+            Level::WARN
+        } else {
+            Level::DEBUG
+        };
         self.round_failure = Some(error.clone());
         self.log(level, error.text());
         if error.kind() == Kind::Auth {

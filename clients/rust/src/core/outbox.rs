@@ -45,7 +45,11 @@ impl Core {
                     continue;
                 }
             };
-            if self.requests.get(key).is_none_or(|request| request.settled && !request.is_always_resent()) {
+            if self
+                .requests
+                .get(key)
+                .is_none_or(|request| request.settled && !request.is_always_resent())
+            {
                 continue; // Abandoned before it was sent on this connection.
             }
             let request = &mut self.requests[key];

@@ -25,7 +25,9 @@ impl Core {
                 return;
             }
             (Release::Ended, _) => ticket.release_error.clone().map_or(Ok(()), Err),
-            (Release::NotAsked, _) if is_lost && (ticket.gone || has_ended) => Err(self.lost_error(key)),
+            (Release::NotAsked, _) if is_lost && (ticket.gone || has_ended) => {
+                Err(self.lost_error(key))
+            }
             (Release::NotAsked, State::Held | State::Lost | State::Confirming) => {
                 ticket.release = Release::Unanswered(call.into_iter().collect());
                 self.send_release(key, now_ns);
@@ -49,7 +51,10 @@ impl Core {
             self.leave(key, State::Releasing);
             let ticket = &self.tickets[key];
             if !ticket.deferred.is_empty() {
-                let error = Error::new(Kind::NotHeld, format!("{} was released", quoted(&ticket.shown_keys)));
+                let error = Error::new(
+                    Kind::NotHeld,
+                    format!("{} was released", quoted(&ticket.shown_keys)),
+                );
                 self.fail_deferred(key, &error);
             }
         }
@@ -61,7 +66,13 @@ impl Core {
         request.frame = frames::release(request.id, ticket.token, &ticket.keys[0]);
         let request = self.requests.insert(request);
         let least_ns = now_ns + i64::from(CLIENT_RELEASE_BOUND_MS_MIN) * NS_PER_MS;
-        self.set_bound(request, self.tickets[key].expires_ns.max(least_ns).min(now_ns + self.reply_timeout_ns()));
+        self.set_bound(
+            request,
+            self.tickets[key]
+                .expires_ns
+                .max(least_ns)
+                .min(now_ns + self.reply_timeout_ns()),
+        );
         self.issue(request, now_ns);
     }
 
@@ -84,9 +95,17 @@ impl Core {
 
     /// Stops waiting for the reply to a release request. The request stays queued.
     pub(super) fn release_unanswered(&mut self, key: RequestKey, now_ns: i64) {
-        let Some(ticket) = self.requests[key].ticket.map(|ticket| &self.tickets[ticket]) else { return };
+        let Some(ticket) = self.requests[key]
+            .ticket
+            .map(|ticket| &self.tickets[ticket])
+        else {
+            return;
+        };
         if ticket.release_error.is_none() {
-            let text = format!("the release of {} is not answered yet; it stays queued", quoted(&ticket.shown_keys));
+            let text = format!(
+                "the release of {} is not answered yet; it stays queued",
+                quoted(&ticket.shown_keys)
+            );
             self.log(Level::WARN, text);
         }
         self.release_ended(key, None, now_ns);
@@ -95,7 +114,9 @@ impl Core {
     /// Completes a release request and notifies all waiting callers. If the ticket was already
     /// marked as lost, its state does not change.
     pub(super) fn release_ended(&mut self, key: RequestKey, error: Option<Error>, now_ns: i64) {
-        let Some(ticket) = self.requests[key].ticket else { return };
+        let Some(ticket) = self.requests[key].ticket else {
+            return;
+        };
         self.settle(key, Ok(Value::Nothing));
         let held = &mut self.tickets[ticket];
         if held.release_error.is_none() {
@@ -111,7 +132,11 @@ impl Core {
             if outcome.is_ok() {
                 let (keys, token) = (held.shown_keys.clone(), held.token);
                 let held_for = duration(now_ns - held.granted_ns);
-                self.notify(|| Event::Released { keys: keys.to_vec(), token, held: held_for });
+                self.notify(|| Event::Released {
+                    keys: keys.to_vec(),
+                    token,
+                    held: held_for,
+                });
             }
         }
         for call in calls {

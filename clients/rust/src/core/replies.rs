@@ -7,10 +7,11 @@ use super::{Broken, Core};
 use crate::errors::{Error, Kind, LostReason};
 use crate::holders::{Holder, Inspection};
 use crate::wire::constants_gen::{
-    error, DROP_LEASE_OVER, DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG, ERROR_NOT_SERVING,
-    ERROR_UPGRADE_PENDING, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING, OP_RELEASE, REPLY_CANCELLED, REPLY_DROPPED,
-    REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING,
-    REPLY_RELEASED, REPLY_TIMED_OUT, WAIT_MS_TRY,
+    error, DROP_LEASE_OVER, DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG,
+    ERROR_NOT_SERVING, ERROR_UPGRADE_PENDING, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING,
+    OP_RELEASE, REPLY_CANCELLED, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED,
+    REPLY_HOLDERS, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED, REPLY_TIMED_OUT,
+    WAIT_MS_TRY,
 };
 use crate::wire::replies::{check_drop_reason, parse_holders, Reply};
 use crate::wire::SHARING_VERSION;
@@ -27,7 +28,13 @@ impl Core {
             REPLY_OVERLOADED => {
                 let key = self.answered(reply.id, ACQUIRES)?;
                 let keys = quoted(&self.requests[key].shown_keys);
-                self.fail(key, Error::new(Kind::Overloaded, format!("the server has no room for {keys} now")));
+                self.fail(
+                    key,
+                    Error::new(
+                        Kind::Overloaded,
+                        format!("the server has no room for {keys} now"),
+                    ),
+                );
             }
             REPLY_RELEASED => {
                 let key = self.answered(reply.id, &[OP_RELEASE])?;
@@ -56,17 +63,27 @@ impl Core {
             }
             REPLY_HOLDERS => self.read_holders(reply)?,
             REPLY_ERROR => return self.read_error(reply, now_ns),
-            op => return Err(Broken::new(format!("unexpected frame {} after the handshake", char::from(op)))),
+            op => {
+                return Err(Broken::new(format!(
+                    "unexpected frame {} after the handshake",
+                    char::from(op)
+                )))
+            }
         }
         Ok(false)
     }
 
     fn read_granted(&mut self, reply: &Reply<'_>, now_ns: i64) -> Result<(), Broken> {
         if reply.token == 0 || self.held.contains_key(&reply.token) {
-            return Err(Broken::new(format!("token {} is not valid for a new ticket", reply.token)));
+            return Err(Broken::new(format!(
+                "token {} is not valid for a new ticket",
+                reply.token
+            )));
         }
         let key = self.answered(reply.id, ACQUIRES)?;
-        self.link.service.granted(reply.token, self.requests[key].sendings, &mut self.effects);
+        self.link
+            .service
+            .granted(reply.token, self.requests[key].sendings, &mut self.effects);
         if !self.requests[key].settled {
             self.granted(key, reply.token, reply.ms, now_ns);
         } // If it was abandoned, its cancel will release the ticket.
@@ -80,7 +97,10 @@ impl Core {
             return Ok(());
         }
         let error = if request.wait_ms == WAIT_MS_TRY {
-            Error::new(Kind::Held, format!("{} is held", quoted(&request.shown_keys)))
+            Error::new(
+                Kind::Held,
+                format!("{} is held", quoted(&request.shown_keys)),
+            )
         } else {
             self.tell_timed_out(key, now_ns)
         };
@@ -94,7 +114,11 @@ impl Core {
         if request.op == OP_RELEASE {
             self.release_answered(key, false, now_ns);
         } else if request.purpose == Purpose::Adopting {
-            let text = format!("no ticket with token {} holds {}", request.token, quoted(&request.shown_keys));
+            let text = format!(
+                "no ticket with token {} holds {}",
+                request.token,
+                quoted(&request.shown_keys)
+            );
             self.fail(key, Error::new(Kind::NotHeld, text));
         } else {
             self.extend_refused(key, now_ns);
@@ -161,7 +185,11 @@ impl Core {
         let held = &mut self.tickets[ticket];
         if request.op == OP_EXTEND && request.purpose != Purpose::Caller && !held.refusal_logged {
             held.refusal_logged = true;
-            let text = format!("could not renew the ticket for {}: {}", quoted(&held.shown_keys), refused.text());
+            let text = format!(
+                "could not renew the ticket for {}: {}",
+                quoted(&held.shown_keys),
+                refused.text()
+            );
             self.log(Level::WARN, text);
         }
     }

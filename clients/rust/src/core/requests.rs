@@ -8,8 +8,8 @@ use super::tickets::TicketKey;
 use super::{Broken, Core};
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING, OP_RELEASE,
-    WAIT_MS_FOREVER,
+    OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING,
+    OP_RELEASE, WAIT_MS_FOREVER,
 };
 use std::sync::Arc;
 
@@ -17,8 +17,16 @@ pub(crate) const NS_PER_MS: i64 = 1_000_000;
 pub(crate) const NS_PER_S: i64 = 1_000_000_000;
 
 pub(crate) const ACQUIRES: &[u8] = &[OP_ACQUIRE, OP_ACQUIRE_SET, OP_ACQUIRE_LIMITED];
-pub(crate) const ANY: &[u8] =
-    &[OP_ACQUIRE, OP_ACQUIRE_SET, OP_RELEASE, OP_EXTEND, OP_CANCEL, OP_PING, OP_ACQUIRE_LIMITED, OP_INSPECT];
+pub(crate) const ANY: &[u8] = &[
+    OP_ACQUIRE,
+    OP_ACQUIRE_SET,
+    OP_RELEASE,
+    OP_EXTEND,
+    OP_CANCEL,
+    OP_PING,
+    OP_ACQUIRE_LIMITED,
+    OP_INSPECT,
+];
 
 /// The purpose of an extend request, which determines how its reply is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -158,7 +166,10 @@ impl Core {
     /// Finds the request that matches a reply.
     pub(crate) fn match_reply(&self, id: u64, of: &[u8]) -> Result<RequestKey, Broken> {
         match self.unanswered.get(&id) {
-            Some(&key) if self.requests[key].sent_serial == self.link.serial && of.contains(&self.requests[key].op) => {
+            Some(&key)
+                if self.requests[key].sent_serial == self.link.serial
+                    && of.contains(&self.requests[key].op) =>
+            {
                 Ok(key)
             }
             _ => Err(Broken::new(format!("unexpected reply to request {id}"))),
@@ -201,9 +212,13 @@ impl Core {
 
     /// Discards an abandoned request, unless its reply can still arrive on this connection.
     pub(crate) fn withdraw(&mut self, key: RequestKey) {
-        let Some(request) = self.requests.get(key) else { return };
+        let Some(request) = self.requests.get(key) else {
+            return;
+        };
         if request.unanswered
-            && (request.sendings == 0 || request.sent_serial != self.link.serial || !self.link.is_ready())
+            && (request.sendings == 0
+                || request.sent_serial != self.link.serial
+                || !self.link.is_ready())
         {
             self.forget(request.id);
         }
@@ -213,7 +228,11 @@ impl Core {
     /// core.
     pub(crate) fn reap(&mut self) {
         while let Some(key) = self.to_reap.pop() {
-            if self.requests.get(key).is_some_and(|request| request.settled && !request.unanswered) {
+            if self
+                .requests
+                .get(key)
+                .is_some_and(|request| request.settled && !request.unanswered)
+            {
                 if let Some(mut request) = self.requests.remove(key) {
                     self.deadlines.clear(&mut request.alarm);
                     if let Some(ticket) = request.ticket {

@@ -4,7 +4,8 @@ use super::requests::NS_PER_MS;
 use super::urls::Endpoint;
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
-    CLIENT_BACKOFF_JITTER_PERCENT, CLIENT_BACKOFF_MS_MAX, CLIENT_BACKOFF_MS_MIN, CLIENT_EXTRA_ROUNDS_MAX,
+    CLIENT_BACKOFF_JITTER_PERCENT, CLIENT_BACKOFF_MS_MAX, CLIENT_BACKOFF_MS_MIN,
+    CLIENT_EXTRA_ROUNDS_MAX,
 };
 use sha2::{Digest, Sha256};
 use std::collections::VecDeque;
@@ -20,7 +21,11 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(seed: [u8; 16]) -> Self {
-        Self { seed, drawn: 0, step: 0 }
+        Self {
+            seed,
+            drawn: 0,
+            step: 0,
+        }
     }
 
     /// Resets the back-off so that the next connection attempt starts immediately.
@@ -40,7 +45,8 @@ impl Backoff {
         if step == 0 {
             return 0;
         }
-        let base_ms = (i64::from(CLIENT_BACKOFF_MS_MIN) << (step - 1).min(16)).min(i64::from(CLIENT_BACKOFF_MS_MAX));
+        let base_ms = (i64::from(CLIENT_BACKOFF_MS_MIN) << (step - 1).min(16))
+            .min(i64::from(CLIENT_BACKOFF_MS_MAX));
         self.drawn += 1;
         let digest = Sha256::digest([&self.seed[..], &self.drawn.to_be_bytes()].concat());
         let drawn = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
@@ -59,7 +65,10 @@ pub(crate) struct Attempt {
 
 impl From<&Endpoint> for Attempt {
     fn from(endpoint: &Endpoint) -> Self {
-        Self { endpoint: endpoint.clone(), address: None }
+        Self {
+            endpoint: endpoint.clone(),
+            address: None,
+        }
     }
 }
 
@@ -89,7 +98,10 @@ pub(crate) struct Rounds {
 
 impl Rounds {
     pub(crate) fn new(endpoints: Vec<Endpoint>) -> Self {
-        Self { endpoints, ..Self::default() }
+        Self {
+            endpoints,
+            ..Self::default()
+        }
     }
 
     /// Begins rounds that leave out the current endpoint, unless it is the only one. A single
@@ -97,7 +109,11 @@ impl Rounds {
     pub(crate) fn elsewhere(&self) -> Self {
         let mut endpoints = self.endpoints.clone();
         endpoints.retain(|endpoint| self.endpoints.len() == 1 || Some(endpoint) != self.endpoint());
-        let mut rounds = Self { endpoints, lost: self.current.clone(), ..Self::default() };
+        let mut rounds = Self {
+            endpoints,
+            lost: self.current.clone(),
+            ..Self::default()
+        };
         rounds.begin();
         rounds
     }
@@ -109,7 +125,8 @@ impl Rounds {
     /// Returns whether there are several endpoints, or the current one has further addresses. In
     /// that case, the client uses a shorter connect timeout.
     pub(crate) fn has_alternatives(&self) -> bool {
-        let is_sibling = |other: &Attempt| other.address.is_some() && Some(&other.endpoint) == self.endpoint();
+        let is_sibling =
+            |other: &Attempt| other.address.is_some() && Some(&other.endpoint) == self.endpoint();
         self.endpoints.len() > 1 || self.queue.iter().any(is_sibling)
     }
 
@@ -124,7 +141,9 @@ impl Rounds {
     /// Begins an extra round, and returns true, if a follower has earned one. Behind a load
     /// balancer, the same endpoint may lead to the leader next time.
     pub(crate) fn begin_extra(&mut self) -> bool {
-        let earned = self.met_follower && self.extra_rounds < CLIENT_EXTRA_ROUNDS_MAX && !self.skips_listed_leader();
+        let earned = self.met_follower
+            && self.extra_rounds < CLIENT_EXTRA_ROUNDS_MAX
+            && !self.skips_listed_leader();
         if earned {
             self.extra_rounds += 1;
             self.fill();
@@ -134,21 +153,39 @@ impl Rounds {
 
     /// Returns whether a follower named another endpoint of the URL, which has timed out.
     fn skips_listed_leader(&self) -> bool {
-        let Some(leader) = &self.leader else { return false };
+        let Some(leader) = &self.leader else {
+            return false;
+        };
         self.leader != self.named_by
             && self.endpoints.contains(leader)
-            && self.silent.iter().any(|attempt| attempt.endpoint == *leader)
+            && self
+                .silent
+                .iter()
+                .any(|attempt| attempt.endpoint == *leader)
     }
 
     fn fill(&mut self) {
         self.tried.clone_from(&self.silent);
-        self.failures.retain(|(attempt, _)| self.silent.contains(attempt));
+        self.failures
+            .retain(|(attempt, _)| self.silent.contains(attempt));
         self.met_follower = false;
         self.retried = false;
         let lost = self.lost.as_ref().map(|attempt| &attempt.endpoint);
-        let others = self.endpoints.iter().filter(|endpoint| Some(*endpoint) != lost);
-        let last = self.endpoints.iter().filter(|endpoint| Some(*endpoint) == lost);
-        self.queue = self.leader.iter().chain(others).chain(last).map(Attempt::from).collect();
+        let others = self
+            .endpoints
+            .iter()
+            .filter(|endpoint| Some(*endpoint) != lost);
+        let last = self
+            .endpoints
+            .iter()
+            .filter(|endpoint| Some(*endpoint) == lost);
+        self.queue = self
+            .leader
+            .iter()
+            .chain(others)
+            .chain(last)
+            .map(Attempt::from)
+            .collect();
     }
 
     /// Returns the next attempt to make, or `None` if the round is over.
@@ -165,17 +202,23 @@ impl Rounds {
 
     /// Makes the addresses of the current endpoint the next ones to try.
     pub(crate) fn resolved(&mut self, mut addresses: Vec<SocketAddr>) {
-        let Some(endpoint) = self.endpoint().cloned() else { return };
+        let Some(endpoint) = self.endpoint().cloned() else {
+            return;
+        };
         let lost = self.lost.as_ref().and_then(|attempt| attempt.address);
         addresses.sort_by_key(|address| Some(*address) == lost);
         for address in addresses.into_iter().rev() {
-            self.queue.push_front(Attempt { endpoint: endpoint.clone(), address: Some(address) });
+            self.queue.push_front(Attempt {
+                endpoint: endpoint.clone(),
+                address: Some(address),
+            });
         }
     }
 
     /// Records why the current attempt failed.
     pub(crate) fn failed(&mut self, error: Error) {
-        self.failures.extend(self.current.clone().map(|attempt| (attempt, error)));
+        self.failures
+            .extend(self.current.clone().map(|attempt| (attempt, error)));
     }
 
     pub(crate) fn has_failures(&self) -> bool {
@@ -234,7 +277,9 @@ impl Rounds {
     pub(crate) fn result(&self) -> Error {
         let mut parts = Vec::new();
         for (Attempt { endpoint, address }, error) in &self.failures {
-            let at = address.map(|address| format!(" ({})", address.ip())).unwrap_or_default();
+            let at = address
+                .map(|address| format!(" ({})", address.ip()))
+                .unwrap_or_default();
             let mut part = format!("{endpoint}{at}: {error}");
             if let (Some(leader), Some(by)) = (&self.leader, &self.named_by) {
                 if leader == endpoint && !self.endpoints.contains(endpoint) {
@@ -246,11 +291,25 @@ impl Rounds {
             }
             parts.push(part);
         }
-        let text = if parts.is_empty() { "no endpoint was left to try".to_owned() } else { parts.join("; ") };
-        let auth = self.failures.iter().find(|(_, error)| error.kind() == Kind::Auth).filter(|_| !self.welcomed);
+        let text = if parts.is_empty() {
+            "no endpoint was left to try".to_owned()
+        } else {
+            parts.join("; ")
+        };
+        let auth = self
+            .failures
+            .iter()
+            .find(|(_, error)| error.kind() == Kind::Auth)
+            .filter(|_| !self.welcomed);
         let error = match auth {
-            Some(_) => Error::new(Kind::Auth, format!("no server accepted this client: {text}")),
-            None => Error::new(Kind::Connection, format!("no server could be reached: {text}")),
+            Some(_) => Error::new(
+                Kind::Auth,
+                format!("no server accepted this client: {text}"),
+            ),
+            None => Error::new(
+                Kind::Connection,
+                format!("no server could be reached: {text}"),
+            ),
         };
         match auth.or(self.failures.last()) {
             Some((_, cause)) => error.because(cause.clone()),

@@ -10,8 +10,8 @@ use super::urls::Endpoint;
 use super::Broken;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_HANDSHAKE_TIMEOUT_MS, CLIENT_RESOLVE_TIMEOUT_MS, MODE_CLUSTER,
-    REPLY_WELCOME, ROLE_FOLLOWER, ROLE_LEADER,
+    CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_HANDSHAKE_TIMEOUT_MS, CLIENT_RESOLVE_TIMEOUT_MS,
+    MODE_CLUSTER, REPLY_WELCOME, ROLE_FOLLOWER, ROLE_LEADER,
 };
 use crate::wire::replies::{frame_size, Reply};
 use std::net::SocketAddr;
@@ -40,7 +40,13 @@ impl LinkContext<'_> {
     }
 
     fn close_scout(&mut self) {
-        self.effects.extend(self.link.scout.serial.take().map(|serial| Effect::Disconnect { serial }));
+        self.effects.extend(
+            self.link
+                .scout
+                .serial
+                .take()
+                .map(|serial| Effect::Disconnect { serial }),
+        );
         self.deadlines.clear(&mut self.link.scout.alarm);
     }
 
@@ -72,7 +78,12 @@ impl LinkContext<'_> {
     /// Handles the scout's bytes, and drops the client's connection if they prove that another node
     /// leads.
     #[must_use]
-    pub(super) fn scout_receive(&mut self, serial: u64, data: &[u8], now_ns: i64) -> Option<News<'static>> {
+    pub(super) fn scout_receive(
+        &mut self,
+        serial: u64,
+        data: &[u8],
+        now_ns: i64,
+    ) -> Option<News<'static>> {
         let Ok(welcome) = self.scout_read(serial, data, now_ns) else {
             self.scout_next(now_ns);
             return None;
@@ -86,25 +97,52 @@ impl LinkContext<'_> {
     }
 
     /// Returns the node's welcome once it is complete.
-    fn scout_read(&mut self, serial: u64, mut data: &[u8], now_ns: i64) -> Result<Option<Welcomed>, Error> {
+    fn scout_read(
+        &mut self,
+        serial: u64,
+        mut data: &[u8],
+        now_ns: i64,
+    ) -> Result<Option<Welcomed>, Error> {
         let link = &mut *self.link;
         if link.scout.handshake.greeting.is_none() {
-            let Some(greeting) = link.scout.handshake.read_greeting(&mut data)? else { return Ok(None) };
+            let Some(greeting) = link.scout.handshake.read_greeting(&mut data)? else {
+                return Ok(None);
+            };
             // A hello to the silent leader itself would take over the client's connection.
             if greeting.mode() != MODE_CLUSTER
-                || link.handshake.greeting.is_some_and(|own| own.slot() == greeting.slot())
+                || link
+                    .handshake
+                    .greeting
+                    .is_some_and(|own| own.slot() == greeting.slot())
             {
                 return Err(Broken::new("not another node").into());
             }
-            let hello = link.scout.handshake.hello(self.settings, link.handshake.secret.clone(), &mut link.hellos);
-            self.effects.push(Effect::Send { serial, data: hello });
+            let hello = link.scout.handshake.hello(
+                self.settings,
+                link.handshake.secret.clone(),
+                &mut link.hellos,
+            );
+            self.effects.push(Effect::Send {
+                serial,
+                data: hello,
+            });
             self.allow_scout(CLIENT_HANDSHAKE_TIMEOUT_MS, now_ns);
         }
-        let Scout { received, handshake, .. } = &mut self.link.scout;
+        let Scout {
+            received,
+            handshake,
+            ..
+        } = &mut self.link.scout;
         received.extend_from_slice(data);
-        match frame_size(received).map_err(Broken::from)?.and_then(|size| received.get(..size)).map(Reply::parse) {
+        match frame_size(received)
+            .map_err(Broken::from)?
+            .and_then(|size| received.get(..size))
+            .map(Reply::parse)
+        {
             None => Ok(None),
-            Some(reply) if reply.op == REPLY_WELCOME => handshake.check_welcome(self.settings, &reply).map(Some),
+            Some(reply) if reply.op == REPLY_WELCOME => {
+                handshake.check_welcome(self.settings, &reply).map(Some)
+            }
             Some(_) => Err(Broken::new("the node sent no welcome").into()),
         }
     }
@@ -117,9 +155,14 @@ impl LinkContext<'_> {
             ROLE_LEADER if is_ours => {
                 // The endpoint is known to work, unlike the node's own address, unless it is shared.
                 let asked = link.scout.rounds.endpoint();
-                return welcome.leader.filter(|_| asked == link.rounds.endpoint()).or_else(|| asked.cloned());
+                return welcome
+                    .leader
+                    .filter(|_| asked == link.rounds.endpoint())
+                    .or_else(|| asked.cloned());
             }
-            ROLE_FOLLOWER if is_ours && welcome.leader != link.welcome.leader => return welcome.leader,
+            ROLE_FOLLOWER if is_ours && welcome.leader != link.welcome.leader => {
+                return welcome.leader
+            }
             ROLE_FOLLOWER if is_ours => {
                 self.close_scout();
                 self.set_scout_due(now_ns + self.link.silence.long_wait_ns());
@@ -134,6 +177,7 @@ impl LinkContext<'_> {
     }
 
     fn set_scout_due(&mut self, due_ns: i64) {
-        self.deadlines.set(&mut self.link.scout.alarm, Owner::Scout, due_ns);
+        self.deadlines
+            .set(&mut self.link.scout.alarm, Owner::Scout, due_ns);
     }
 }

@@ -3,7 +3,9 @@
 use super::effects::Effect;
 use super::handshake::Welcomed;
 use super::requests::NS_PER_MS;
-use crate::wire::constants_gen::{CLIENT_MOVE_WAIT_MS, FINGERPRINT_BYTES, ROLE_STANDALONE, ROLE_UNKNOWN};
+use crate::wire::constants_gen::{
+    CLIENT_MOVE_WAIT_MS, FINGERPRINT_BYTES, ROLE_STANDALONE, ROLE_UNKNOWN,
+};
 use tracing::Level;
 
 /// Remembers which cluster or single server last served the client.
@@ -30,12 +32,17 @@ struct Met {
 
 impl Service {
     pub(super) fn new(endpoint_count: usize) -> Self {
-        Self { expects_cluster: endpoint_count > 1, ..Self::default() }
+        Self {
+            expects_cluster: endpoint_count > 1,
+            ..Self::default()
+        }
     }
 
     /// Records a welcome, and returns whether the client may use or follow its node.
     pub(super) fn admits(&mut self, welcome: &Welcomed, now_ns: i64) -> bool {
-        let Some(own) = self.fingerprint else { return true };
+        let Some(own) = self.fingerprint else {
+            return true;
+        };
         if welcome.fingerprint != own {
             self.met.other = true;
             return self.may_move;
@@ -61,7 +68,9 @@ impl Service {
     /// Judges a failed round. Returns whether the client has just been allowed to move.
     pub(super) fn round_over(&mut self, now_ns: i64) -> bool {
         let wait_ns = i64::from(CLIENT_MOVE_WAIT_MS) * NS_PER_MS;
-        let has_waited = self.leaderless_ns.is_some_and(|since_ns| now_ns - since_ns >= wait_ns);
+        let has_waited = self
+            .leaderless_ns
+            .is_some_and(|since_ns| now_ns - since_ns >= wait_ns);
         let (met, could_move) = (std::mem::take(&mut self.met), self.may_move);
         self.may_move = met.other && !met.own_leader && (has_waited || !met.own);
         self.may_move && !could_move
@@ -69,7 +78,11 @@ impl Service {
 
     /// Records that a node serves the client, and warns if it may not be the one intended.
     pub(super) fn served(&mut self, address: &str, welcome: &Welcomed, effects: &mut Vec<Effect>) {
-        if self.fingerprint.replace(welcome.fingerprint).is_some_and(|before| before != welcome.fingerprint) {
+        if self
+            .fingerprint
+            .replace(welcome.fingerprint)
+            .is_some_and(|before| before != welcome.fingerprint)
+        {
             let text = format!(
                 "{address} belongs to another service than the one that served this client before; unless that one \
                  was restored, recovered or grown, a key can now have two holders, so check the URL"

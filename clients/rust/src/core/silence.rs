@@ -2,7 +2,9 @@
 
 use super::deadlines::NEVER;
 use super::requests::NS_PER_S;
-use crate::wire::constants_gen::{CLIENT_EARLY_PING_DIVISOR, CLIENT_SCOUT_DIVISOR, SILENCE_KEEPALIVES};
+use crate::wire::constants_gen::{
+    CLIENT_EARLY_PING_DIVISOR, CLIENT_SCOUT_DIVISOR, SILENCE_KEEPALIVES,
+};
 
 /// What the link must do now.
 pub(super) enum Verdict {
@@ -40,7 +42,13 @@ pub(super) struct Silence {
 impl Silence {
     pub(super) fn new(keepalive_s: u16, is_leader: bool, now_ns: i64) -> Self {
         let keepalive_ns = i64::from(keepalive_s) * NS_PER_S;
-        Self { keepalive_ns, is_leader, received_ns: now_ns, sent_ns: now_ns, ..Self::default() }
+        Self {
+            keepalive_ns,
+            is_leader,
+            received_ns: now_ns,
+            sent_ns: now_ns,
+            ..Self::default()
+        }
     }
 
     /// Records a write. Returns whether the next deadline may have become earlier.
@@ -70,7 +78,11 @@ impl Silence {
 
     /// Returns when to call `judge`. Received bytes only postpone that time, so they need no timer.
     pub(super) fn next_due_ns(&mut self) -> i64 {
-        let due_ns = self.dead_ns().min(self.ping_ns()).min(self.early_ping_ns()).min(self.scout_ns());
+        let due_ns = self
+            .dead_ns()
+            .min(self.ping_ns())
+            .min(self.early_ping_ns())
+            .min(self.scout_ns());
         self.due_ns = due_ns.max(self.excused_until_ns);
         self.due_ns
     }
@@ -83,7 +95,11 @@ impl Silence {
                 return Verdict::Wait;
             }
             self.is_scouting = true;
-            return if is_dead { Verdict::Dead } else { Verdict::Scout };
+            return if is_dead {
+                Verdict::Dead
+            } else {
+                Verdict::Scout
+            };
         }
         let is_early = now_ns >= self.early_ping_ns();
         if now_ns >= self.ping_ns() || (is_early && awaits_reply) {

@@ -37,22 +37,36 @@ pub(crate) struct Slab<T> {
 
 impl<T> Slab<T> {
     pub(crate) fn new() -> Self {
-        Self { entries: Vec::new(), free: Vec::new() }
+        Self {
+            entries: Vec::new(),
+            free: Vec::new(),
+        }
     }
 
     pub(crate) fn insert(&mut self, thing: T) -> Key<T> {
         let place = self.free.pop().unwrap_or_else(|| {
-            self.entries.push(Entry { generation: 0, thing: None });
-            u32::try_from(self.entries.len() - 1).expect("fewer than 2^32 requests or tickets at once")
+            self.entries.push(Entry {
+                generation: 0,
+                thing: None,
+            });
+            u32::try_from(self.entries.len() - 1)
+                .expect("fewer than 2^32 requests or tickets at once")
         });
         let entry = &mut self.entries[place as usize];
         entry.thing = Some(thing);
-        Key { place, generation: entry.generation, of: PhantomData }
+        Key {
+            place,
+            generation: entry.generation,
+            of: PhantomData,
+        }
     }
 
     pub(crate) fn get(&self, key: Key<T>) -> Option<&T> {
         let entry = self.entries.get(key.place as usize)?;
-        entry.thing.as_ref().filter(|_| entry.generation == key.generation)
+        entry
+            .thing
+            .as_ref()
+            .filter(|_| entry.generation == key.generation)
     }
 
     pub(crate) fn remove(&mut self, key: Key<T>) -> Option<T> {
@@ -83,7 +97,13 @@ impl<T> Index<Key<T>> for Slab<T> {
 impl<T> IndexMut<Key<T>> for Slab<T> {
     fn index_mut(&mut self, key: Key<T>) -> &mut T {
         let entry = &mut self.entries[key.place as usize];
-        assert!(entry.generation == key.generation, "the entry of a key that is in use");
-        entry.thing.as_mut().expect("the entry of a key that is in use")
+        assert!(
+            entry.generation == key.generation,
+            "the entry of a key that is in use"
+        );
+        entry
+            .thing
+            .as_mut()
+            .expect("the entry of a key that is in use")
     }
 }

@@ -17,11 +17,13 @@ impl Core {
     pub(crate) fn stalled(&mut self, lost_ns: i64) {
         self.stalled_ns += lost_ns; // Each request catches up when its alarm fires.
         self.opening_until_ns += lost_ns;
-        self.deadlines.postpone(&mut self.link.scout.alarm, Owner::Scout, lost_ns);
+        self.deadlines
+            .postpone(&mut self.link.scout.alarm, Owner::Scout, lost_ns);
         if self.link.is_ready() {
             self.link.silence.stalled(lost_ns);
         } else if self.link.exists() {
-            self.deadlines.postpone(&mut self.link.alarm, Owner::Link, lost_ns);
+            self.deadlines
+                .postpone(&mut self.link.alarm, Owner::Link, lost_ns);
         }
     }
 
@@ -54,7 +56,9 @@ impl Core {
             let news = self.link().reconnect(reason, now_ns);
             self.dispatch(news, now_ns);
         } else if self.link.exists() {
-            self.effects.push(super::Effect::Disconnect { serial: self.link.serial });
+            self.effects.push(super::Effect::Disconnect {
+                serial: self.link.serial,
+            });
             self.link.state = LinkState::BackingOff;
         } else {
             return;

@@ -96,13 +96,19 @@ impl Core {
     /// Returns an error that says why the ticket was lost. The reason defaults to `Expired` if none
     /// was recorded.
     pub(super) fn lost_error(&self, key: TicketKey) -> Error {
-        self.tickets[key].loss.clone().unwrap_or_else(|| self.loss(key, LostReason::Expired))
+        self.tickets[key]
+            .loss
+            .clone()
+            .unwrap_or_else(|| self.loss(key, LostReason::Expired))
     }
 
     pub(super) fn loss(&self, key: TicketKey, reason: LostReason) -> Error {
         let ticket = &self.tickets[key];
         let keys = quoted(&ticket.shown_keys);
-        let text = format!("the ticket for {keys} with token {} is lost ({reason})", ticket.token);
+        let text = format!(
+            "the ticket for {keys} with token {} is lost ({reason})",
+            ticket.token
+        );
         let error = Error::lost(reason, text);
         if reason == LostReason::Expired {
             self.because_out_of_reach(error)
@@ -139,7 +145,13 @@ impl Core {
     pub(crate) fn adopted(&mut self, request: RequestKey, lease_ms: u32, now_ns: i64) {
         let token = self.requests[request].token;
         if self.held.contains_key(&token) {
-            self.fail(request, Error::new(Kind::NotHeld, format!("this client already holds token {token}")));
+            self.fail(
+                request,
+                Error::new(
+                    Kind::NotHeld,
+                    format!("this client already holds token {token}"),
+                ),
+            );
             return;
         }
         let key = self.enter_ticket(token, request, now_ns);
@@ -210,7 +222,9 @@ impl Core {
 
     pub(super) fn hand_out(&mut self, key: TicketKey, now_ns: i64) {
         let ticket = &mut self.tickets[key];
-        let Some(request) = ticket.acquire.take() else { return };
+        let Some(request) = ticket.acquire.take() else {
+            return;
+        };
         if now_ns >= ticket.expires_ns {
             let error = self.loss(key, LostReason::Expired);
             self.tickets[key].loss = Some(error.clone());
@@ -221,9 +235,16 @@ impl Core {
         ticket.state = State::Held;
         ticket.granted_ns = now_ns;
         self.set_ticket_due(key);
-        let (ticket, waited) = (&self.tickets[key], duration(now_ns - self.requests[request].called_ns));
+        let (ticket, waited) = (
+            &self.tickets[key],
+            duration(now_ns - self.requests[request].called_ns),
+        );
         let (keys, token) = (ticket.shown_keys.clone(), ticket.token);
-        self.notify(|| Event::Granted { keys: keys.to_vec(), token, waited });
+        self.notify(|| Event::Granted {
+            keys: keys.to_vec(),
+            token,
+            waited,
+        });
         let grant = self.grant(key);
         self.settle(request, Ok(Value::Ticket(grant)));
     }
@@ -232,11 +253,16 @@ impl Core {
 
     pub(super) fn set_ticket_due(&mut self, key: TicketKey) {
         let ticket = &mut self.tickets[key];
-        let mut due_ns = if ticket.state == State::Held { ticket.expires_ns } else { NEVER };
+        let mut due_ns = if ticket.state == State::Held {
+            ticket.expires_ns
+        } else {
+            NEVER
+        };
         if ticket.extending.is_none() {
             due_ns = due_ns.min(ticket.extend_ns);
         }
-        self.deadlines.set(&mut ticket.alarm, Owner::Ticket(key), due_ns);
+        self.deadlines
+            .set(&mut ticket.alarm, Owner::Ticket(key), due_ns);
     }
 
     /// Called when a ticket needs renewing or has expired.
@@ -264,10 +290,13 @@ impl Core {
     pub(super) fn prolong(&mut self, key: TicketKey, queued_ns: i64, lease_ms: u32) {
         let ticket = &mut self.tickets[key];
         let left_ns = i64::from(lease_ms) * NS_PER_MS;
-        ticket.expires_ns = ticket.expires_ns.max(queued_ns + left_ns - margin_ns(left_ns));
+        ticket.expires_ns = ticket
+            .expires_ns
+            .max(queued_ns + left_ns - margin_ns(left_ns));
         ticket.extend_ns = NEVER;
         if ticket.auto_extend {
-            let third_ns = i64::from(ticket.lease_ms) * NS_PER_MS / i64::from(CLIENT_EXTEND_DIVISOR);
+            let third_ns =
+                i64::from(ticket.lease_ms) * NS_PER_MS / i64::from(CLIENT_EXTEND_DIVISOR);
             ticket.extend_ns = queued_ns + third_ns;
         }
     }
@@ -322,8 +351,13 @@ impl Core {
 
     /// Returns whether one ticket has held `wire_key` since `since_ns`.
     pub(super) fn has_held_since(&self, wire_key: &Vec<u8>, since_ns: i64) -> bool {
-        let mut tickets = self.held_keys.candidates(wire_key).filter_map(|token| self.held.get(&token));
-        tickets.any(|&key| self.tickets[key].granted_ns <= since_ns && self.tickets[key].keys.contains(wire_key))
+        let mut tickets = self
+            .held_keys
+            .candidates(wire_key)
+            .filter_map(|token| self.held.get(&token));
+        tickets.any(|&key| {
+            self.tickets[key].granted_ns <= since_ns && self.tickets[key].keys.contains(wire_key)
+        })
     }
 
     // Lost tickets.
@@ -354,7 +388,11 @@ impl Core {
         }
         let ticket = &self.tickets[key];
         let (keys, token) = (ticket.shown_keys.clone(), ticket.token);
-        self.notify(|| Event::Lost { keys: keys.to_vec(), token, reason });
+        self.notify(|| Event::Lost {
+            keys: keys.to_vec(),
+            token,
+            reason,
+        });
         self.leave(key, State::Lost);
         self.fail_waiting(key, &error);
     }
@@ -385,7 +423,8 @@ impl Core {
             self.held_keys.remove(wire_key, token);
         }
         if state == State::Lost {
-            self.effects.push(Effect::Lost(waiting, self.lost_error(key)));
+            self.effects
+                .push(Effect::Lost(waiting, self.lost_error(key)));
         }
         if self.held.remove(&token).is_some() {
             self.to_let_go.push(key);
@@ -410,17 +449,21 @@ pub(crate) struct HeldKeys {
 
 impl HeldKeys {
     fn add(&mut self, key: &[u8], token: u64) {
-        self.hashes_and_tokens.insert((self.hasher.hash_one(key), token));
+        self.hashes_and_tokens
+            .insert((self.hasher.hash_one(key), token));
     }
 
     fn remove(&mut self, key: &[u8], token: u64) {
-        self.hashes_and_tokens.remove(&(self.hasher.hash_one(key), token));
+        self.hashes_and_tokens
+            .remove(&(self.hasher.hash_one(key), token));
     }
 
     /// Returns the tokens of the tickets that hold this key, or another with the same hash.
     fn candidates(&self, key: &[u8]) -> impl Iterator<Item = u64> + '_ {
         let hash = self.hasher.hash_one(key);
-        self.hashes_and_tokens.range((hash, 0)..=(hash, u64::MAX)).map(|&(_, token)| token)
+        self.hashes_and_tokens
+            .range((hash, 0)..=(hash, u64::MAX))
+            .map(|&(_, token)| token)
     }
 }
 

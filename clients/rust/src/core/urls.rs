@@ -35,7 +35,13 @@ pub(crate) struct Target {
 impl Target {
     /// Returns the default target, which is used if no URL is configured.
     pub(crate) fn here() -> Self {
-        Self { endpoints: vec![Endpoint::Tcp { host: "127.0.0.1".into(), port: DEFAULT_PORT as u16 }], tls: false }
+        Self {
+            endpoints: vec![Endpoint::Tcp {
+                host: "127.0.0.1".into(),
+                port: DEFAULT_PORT as u16,
+            }],
+            tls: false,
+        }
     }
 
     /// Parses a URL. Error messages include no part of the URL other than its scheme, because even
@@ -46,13 +52,19 @@ impl Target {
             return Err(Error::invalid("the URL is in quotes: remove them"));
         }
         let Some((scheme, rest)) = split_scheme(text) else {
-            return Err(Error::invalid(format!("the URL has no scheme: use {URL_FORMS}")));
+            return Err(Error::invalid(format!(
+                "the URL has no scheme: use {URL_FORMS}"
+            )));
         };
         let tls = match &*scheme {
             "ticketing" => false,
             "ticketings" => true,
             "ticketing+unix" => return parse_unix_path(rest),
-            other => return Err(Error::invalid(format!("the URL begins with {other}://: use {URL_FORMS}"))),
+            other => {
+                return Err(Error::invalid(format!(
+                    "the URL begins with {other}://: use {URL_FORMS}"
+                )))
+            }
         };
         if rest.contains('@') {
             return Err(Error::invalid(
@@ -63,7 +75,11 @@ impl Target {
         for (at, part) in rest.split(',').map(str::trim).enumerate() {
             let part = bare_address(part, at + 1, &scheme)?;
             let Some(endpoint) = parse_address(part, Some(DEFAULT_PORT as u16)) else {
-                return Err(Error::invalid(format!("address {} in the URL {}", at + 1, fault_of(part))));
+                return Err(Error::invalid(format!(
+                    "address {} in the URL {}",
+                    at + 1,
+                    fault_of(part)
+                )));
             };
             if !endpoints.contains(&endpoint) {
                 endpoints.push(endpoint);
@@ -76,7 +92,9 @@ impl Target {
 /// Returns the scheme in lower case, and the text after its `://`.
 fn split_scheme(text: &str) -> Option<(String, &str)> {
     let (scheme, rest) = text.split_once("://")?;
-    let is_scheme = scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
+    let is_scheme = scheme
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte));
     is_scheme.then(|| (scheme.to_ascii_lowercase(), rest))
 }
 
@@ -93,7 +111,9 @@ fn bare_address<'a>(part: &'a str, number: usize, scheme: &str) -> Result<&'a st
     };
     let address = address.strip_suffix('/').unwrap_or(address).trim();
     if address.contains(['/', '?', '#']) {
-        return Err(Error::invalid(format!("the URL has a path, a query or a fragment: use {URL_FORMS}")));
+        return Err(Error::invalid(format!(
+            "the URL has a path, a query or a fragment: use {URL_FORMS}"
+        )));
     }
     Ok(address)
 }
@@ -113,13 +133,20 @@ fn fault_of(address: &str) -> &'static str {
 
 fn parse_unix_path(rest: &str) -> Result<Target, Error> {
     if let Some(sign @ ('~' | '$')) = rest.chars().next() {
-        return Err(Error::invalid(format!("nothing expanded the {sign} in the URL: write the socket's full path")));
+        return Err(Error::invalid(format!(
+            "nothing expanded the {sign} in the URL: write the socket's full path"
+        )));
     }
     match unescape(rest, |_| true).and_then(|path| String::from_utf8(path).ok()) {
         Some(path) if path.starts_with('/') && path.len() > 1 && !path.contains('\0') => {
-            Ok(Target { endpoints: vec![Endpoint::Unix { path }], tls: false })
+            Ok(Target {
+                endpoints: vec![Endpoint::Unix { path }],
+                tls: false,
+            })
         }
-        _ => Err(Error::invalid("the URL has no absolute path: use ticketing+unix:///path")),
+        _ => Err(Error::invalid(
+            "the URL has no absolute path: use ticketing+unix:///path",
+        )),
     }
 }
 
@@ -130,7 +157,11 @@ pub(crate) fn unescape(text: &str, as_it_is: impl Fn(u8) -> bool) -> Option<Vec<
     let mut plain = Vec::with_capacity(text.len());
     while let Some(byte) = bytes.next() {
         if byte == b'%' {
-            let mut digit = || bytes.next().and_then(|digit| char::from(digit).to_digit(16));
+            let mut digit = || {
+                bytes
+                    .next()
+                    .and_then(|digit| char::from(digit).to_digit(16))
+            };
             plain.push((digit()? * 16 + digit()?) as u8);
         } else if as_it_is(byte) {
             plain.push(byte);
@@ -146,10 +177,16 @@ pub(crate) fn parse_address(text: &str, default_port: Option<u16>) -> Option<End
     let (host, port) = if let Some(inside) = text.strip_prefix('[') {
         let (host, after) = inside.split_once(']')?;
         host.parse::<Ipv6Addr>().ok()?;
-        let port = if after.is_empty() { None } else { Some(after.strip_prefix(':')?) };
+        let port = if after.is_empty() {
+            None
+        } else {
+            Some(after.strip_prefix(':')?)
+        };
         (host, port)
     } else {
-        let (host, port) = text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)));
+        let (host, port) = text
+            .split_once(':')
+            .map_or((text, None), |(host, port)| (host, Some(port)));
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if host.is_empty() || !host.bytes().all(fits) {
             return None;
@@ -163,5 +200,8 @@ pub(crate) fn parse_address(text: &str, default_port: Option<u16>) -> Option<End
         }
         Some(_) => return None,
     };
-    (port != 0).then(|| Endpoint::Tcp { host: host.to_owned(), port })
+    (port != 0).then(|| Endpoint::Tcp {
+        host: host.to_owned(),
+        port,
+    })
 }

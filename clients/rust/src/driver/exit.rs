@@ -36,7 +36,11 @@ thread_local! {
 
 impl Dropped {
     fn add(&mut self, driver: &Arc<Driver>, id: u64) {
-        if let Some((_, latest)) = self.clients.iter_mut().find(|(known, _)| known.as_ptr() == Arc::as_ptr(driver)) {
+        if let Some((_, latest)) = self
+            .clients
+            .iter_mut()
+            .find(|(known, _)| known.as_ptr() == Arc::as_ptr(driver))
+        {
             *latest = id;
         } else {
             self.clients.retain(|(known, _)| known.strong_count() > 0);
@@ -52,7 +56,9 @@ impl Drop for Dropped {
         }
         let deadline = closing_time();
         for (driver, id) in &self.clients {
-            driver.upgrade().inspect(|driver| driver.wait_for_releases(*id, deadline));
+            driver
+                .upgrade()
+                .inspect(|driver| driver.wait_for_releases(*id, deadline));
         }
     }
 }
@@ -74,7 +80,10 @@ impl Driver {
             (inner.has_own_thread && inner.core.is_undoing()).then(|| inner.core.last_id())
         });
         let Some(id) = pending else { return };
-        if DROPPED.try_with(|dropped| dropped.borrow_mut().add(self, id)).is_err() {
+        if DROPPED
+            .try_with(|dropped| dropped.borrow_mut().add(self, id))
+            .is_err()
+        {
             self.wait_for_releases(id, closing_time()); // The thread is ending already.
         }
     }
@@ -82,7 +91,9 @@ impl Driver {
     /// Gives a client without a runtime a thread, if it has releases to deliver.
     fn go_on_closing(self: &Arc<Self>, inner: &mut Inner, now_ns: i64) {
         if !inner.core.has_ended() && self.start_thread(inner, now_ns).is_err() {
-            inner.core.abort("the client's runtime has shut down", now_ns);
+            inner
+                .core
+                .abort("the client's runtime has shut down", now_ns);
         }
     }
 

@@ -35,7 +35,13 @@ pub(super) struct Timer {
 
 impl Timer {
     pub(super) fn new() -> Self {
-        Self { serial: 0, armed_ns: NEVER, expected_ns: NEVER, counted_ns: 0, waker: None }
+        Self {
+            serial: 0,
+            armed_ns: NEVER,
+            expected_ns: NEVER,
+            counted_ns: 0,
+            waker: None,
+        }
     }
 
     /// Returns the serial number for a task that is about to start.
@@ -79,7 +85,11 @@ impl Inner {
         };
         (self.timer.armed_ns, self.timer.expected_ns) = (wake_ns, wake_ns);
         self.timer.waker = Some(waker.clone());
-        Some(if wake_ns == NEVER { NEVER } else { wake_ns - now_ns })
+        Some(if wake_ns == NEVER {
+            NEVER
+        } else {
+            wake_ns - now_ns
+        })
     }
 }
 
@@ -89,7 +99,8 @@ impl Driver {
         loop {
             let (is_due, was_blocked) = self.enter_from_task(|inner, now_ns| {
                 inner.core.on_leases(now_ns); // A loss must not wait for the yields below.
-                let was_blocked = !inner.has_own_thread && now_ns - BLOCKING_STEP_NS > inner.timer.expected_ns;
+                let was_blocked =
+                    !inner.has_own_thread && now_ns - BLOCKING_STEP_NS > inner.timer.expected_ns;
                 (inner.core.deadlines.next_ns() <= now_ns, was_blocked)
             });
             if is_due || was_blocked {
@@ -118,7 +129,9 @@ impl Driver {
                     None => Poll::Ready(false),
                     Some(NEVER) => Poll::Pending,
                     Some(wait_ns) => {
-                        timer.as_mut().reset(Instant::now() + Duration::from_nanos(wait_ns.unsigned_abs()));
+                        timer
+                            .as_mut()
+                            .reset(Instant::now() + Duration::from_nanos(wait_ns.unsigned_abs()));
                         timer.as_mut().poll(cx).map(|()| true)
                     }
                 }
@@ -135,7 +148,10 @@ impl Driver {
         self.enter_from_task(|inner, now_ns| {
             let has_moved = !inner.core.has_ended() && self.start_thread(inner, now_ns).is_ok();
             if has_moved {
-                inner.core.connect_anew("the program blocks its runtime, so the client moves to a thread", now_ns);
+                inner.core.connect_anew(
+                    "the program blocks its runtime, so the client moves to a thread",
+                    now_ns,
+                );
             }
             has_moved
         })
@@ -146,12 +162,16 @@ impl Driver {
         // The runtime is built second, because dropping it here after a failure would panic.
         let (give, take) = mpsc::channel::<(Runtime, u64)>();
         let guard = TaskGuard::new(self);
-        std::thread::Builder::new().name("ticketing".into()).spawn(move || {
-            let Ok((runtime, serial)) = take.recv() else { return };
-            runtime.block_on(guard.0.supervise(guard.0.clone().watch_time(serial)));
-            runtime.shutdown_background(); // The event hook may still be busy.
-            drop(guard);
-        })?;
+        std::thread::Builder::new()
+            .name("ticketing".into())
+            .spawn(move || {
+                let Ok((runtime, serial)) = take.recv() else {
+                    return;
+                };
+                runtime.block_on(guard.0.supervise(guard.0.clone().watch_time(serial)));
+                runtime.shutdown_background(); // The event hook may still be busy.
+                drop(guard);
+            })?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
         inner.runtime = Some(runtime.handle().clone());
         (inner.has_own_thread, inner.over) = (true, false);

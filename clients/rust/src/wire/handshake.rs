@@ -1,8 +1,9 @@
 //! The wire formats and hashes for the handshake messages: greeting, hello and welcome.
 
 use super::constants_gen::{
-    CLIENT_MAC_BYTES, CLIENT_NONCE_BYTES, GREETING_BYTES, GREETING_MAGIC, MAC_CONTEXT_CLIENT, MAC_CONTEXT_SERVER,
-    MODE_CLUSTER, MODE_STANDALONE, NONCE_CONTEXT, OP_HELLO, PROOF_BYTES, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+    CLIENT_MAC_BYTES, CLIENT_NONCE_BYTES, GREETING_BYTES, GREETING_MAGIC, MAC_CONTEXT_CLIENT,
+    MAC_CONTEXT_SERVER, MODE_CLUSTER, MODE_STANDALONE, NONCE_CONTEXT, OP_HELLO, PROOF_BYTES,
+    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
 };
 use super::requests::begin;
 use super::{malformed, Malformed};
@@ -20,14 +21,20 @@ impl Greeting {
     /// Parses a complete greeting. The mode is checked only if the server and this client have a
     /// protocol version in common.
     pub fn parse(data: &[u8]) -> Result<Self, Malformed> {
-        let raw: [u8; GREETING_BYTES] =
-            data.try_into().map_err(|_| malformed("stream", format!("a greeting of {} bytes", data.len())))?;
+        let raw: [u8; GREETING_BYTES] = data
+            .try_into()
+            .map_err(|_| malformed("stream", format!("a greeting of {} bytes", data.len())))?;
         if !Self::may_begin(data) {
             return Err(malformed("body", "no greeting from a ticketing server"));
         }
         let greeting = Self { raw };
-        if greeting.common_version().is_some() && ![MODE_STANDALONE, MODE_CLUSTER].contains(&greeting.mode()) {
-            return Err(malformed("body", format!("mode {} is unknown", greeting.mode())));
+        if greeting.common_version().is_some()
+            && ![MODE_STANDALONE, MODE_CLUSTER].contains(&greeting.mode())
+        {
+            return Err(malformed(
+                "body",
+                format!("mode {} is unknown", greeting.mode()),
+            ));
         }
         Ok(greeting)
     }
@@ -75,7 +82,9 @@ impl Greeting {
 /// Derives the client's nonce from the seed and the connection number. The result is deterministic.
 #[must_use]
 pub fn client_nonce(seed: &[u8], connection: u64) -> [u8; CLIENT_NONCE_BYTES] {
-    let digest = [NONCE_CONTEXT, seed, &connection.to_be_bytes()].iter().fold(Sha256::new(), Sha256::chain_update);
+    let digest = [NONCE_CONTEXT, seed, &connection.to_be_bytes()]
+        .iter()
+        .fold(Sha256::new(), Sha256::chain_update);
     let digest = digest.finalize();
     let mut nonce = [0; CLIENT_NONCE_BYTES];
     nonce.copy_from_slice(&digest[..CLIENT_NONCE_BYTES]);
@@ -109,14 +118,23 @@ impl Hello<'_> {
     /// Computes the MAC that authenticates the client's hello frame.
     #[must_use]
     pub fn mac(&self, secret: &[u8], greeting: &[u8]) -> [u8; CLIENT_MAC_BYTES] {
-        mac_of(secret, &[MAC_CONTEXT_CLIENT, greeting, &self.identity(), self.label]).finalize().into_bytes().into()
+        mac_of(
+            secret,
+            &[MAC_CONTEXT_CLIENT, greeting, &self.identity(), self.label],
+        )
+        .finalize()
+        .into_bytes()
+        .into()
     }
 
     /// Builds the hello (H) frame, including the MAC.
     #[must_use]
     pub fn frame(&self, secret: &[u8], greeting: &[u8]) -> Vec<u8> {
         let identity = self.identity();
-        let mut frame = begin(OP_HELLO, identity.len() + CLIENT_MAC_BYTES + self.label.len());
+        let mut frame = begin(
+            OP_HELLO,
+            identity.len() + CLIENT_MAC_BYTES + self.label.len(),
+        );
         frame.extend_from_slice(&identity);
         frame.extend_from_slice(&self.mac(secret, greeting));
         frame.extend_from_slice(self.label);
@@ -138,19 +156,37 @@ impl Welcome<'_> {
     /// Computes the proof that authenticates the server's welcome frame.
     #[must_use]
     pub fn proof(&self, secret: &[u8], greeting: &[u8], client_nonce: &[u8]) -> [u8; PROOF_BYTES] {
-        self.mac(secret, greeting, client_nonce).finalize().into_bytes().into()
+        self.mac(secret, greeting, client_nonce)
+            .finalize()
+            .into_bytes()
+            .into()
     }
 
     /// Verifies a proof in constant time.
     #[must_use]
-    pub fn is_proven(&self, secret: &[u8], greeting: &[u8], client_nonce: &[u8], proof: &[u8]) -> bool {
-        self.mac(secret, greeting, client_nonce).verify_slice(proof).is_ok()
+    pub fn is_proven(
+        &self,
+        secret: &[u8],
+        greeting: &[u8],
+        client_nonce: &[u8],
+        proof: &[u8],
+    ) -> bool {
+        self.mac(secret, greeting, client_nonce)
+            .verify_slice(proof)
+            .is_ok()
     }
 
     fn mac(&self, secret: &[u8], greeting: &[u8], client_nonce: &[u8]) -> Hmac<Sha256> {
         let keepalive = self.keepalive_s.to_be_bytes();
-        let parts: [&[u8]; 7] =
-            [MAC_CONTEXT_SERVER, greeting, client_nonce, &[self.role], &keepalive, self.fingerprint, self.leader];
+        let parts: [&[u8]; 7] = [
+            MAC_CONTEXT_SERVER,
+            greeting,
+            client_nonce,
+            &[self.role],
+            &keepalive,
+            self.fingerprint,
+            self.leader,
+        ];
         mac_of(secret, &parts)
     }
 }

@@ -41,9 +41,14 @@ pub fn is_label(text: &[u8], version: u8) -> bool {
 
 /// Returns the text if it is valid UTF-8 without control characters.
 fn label_text(label: &[u8]) -> Option<&str> {
-    std::str::from_utf8(label).ok().filter(|text| !text.contains(char::is_control))
+    std::str::from_utf8(label)
+        .ok()
+        .filter(|text| !text.contains(char::is_control))
 }
 
 pub fn malformed(layer: &'static str, why: impl Into<String>) -> Malformed {
-    Malformed { layer, why: why.into() }
+    Malformed {
+        layer,
+        why: why.into(),
+    }
 }

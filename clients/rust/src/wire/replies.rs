@@ -1,9 +1,10 @@
 //! The client's parser for server frames.
 
 use super::constants_gen::{
-    error, server_body_bytes, DROP_LEASE_OVER, DROP_OTHER_CLIENT, FINGERPRINT_BYTES, HEADER_BYTES, INSPECT_HOLDERS_MAX,
-    KEEPALIVE_S_MAX, KEEPALIVE_S_MIN, LABEL_BYTES_MAX, PROOF_BYTES, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED,
-    REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER, REPLY_WELCOME, ROLE_UNKNOWN,
+    error, server_body_bytes, DROP_LEASE_OVER, DROP_OTHER_CLIENT, FINGERPRINT_BYTES, HEADER_BYTES,
+    INSPECT_HOLDERS_MAX, KEEPALIVE_S_MAX, KEEPALIVE_S_MIN, LABEL_BYTES_MAX, PROOF_BYTES,
+    REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER,
+    REPLY_WELCOME, ROLE_UNKNOWN,
 };
 use super::{label_text, malformed, Malformed};
 
@@ -34,7 +35,9 @@ pub struct Reply<'a> {
 /// Returns the size of the first frame in `data`, including its header, or `None` if the header is
 /// incomplete.
 pub fn frame_size(data: &[u8]) -> Result<Option<usize>, Malformed> {
-    let Some(&op) = data.first() else { return Ok(None) };
+    let Some(&op) = data.first() else {
+        return Ok(None);
+    };
     let Some((low, high)) = server_body_bytes(op) else {
         return Err(malformed("frame", format!("op 0x{op:02x} is unknown")));
     };
@@ -43,22 +46,31 @@ pub fn frame_size(data: &[u8]) -> Result<Option<usize>, Malformed> {
     }
     let length = usize::from(u16_at(data, 1));
     if !(low..=high).contains(&length) {
-        let why = format!("a body of {length} bytes, but {} needs {low} to {high}", char::from(op));
+        let why = format!(
+            "a body of {length} bytes, but {} needs {low} to {high}",
+            char::from(op)
+        );
         return Err(malformed("frame", why));
     }
     Ok(Some(HEADER_BYTES + length))
 }
 
 fn u16_at(data: &[u8], at: usize) -> u16 {
-    data[at..at + 2].iter().fold(0, |all, &byte| all << 8 | u16::from(byte))
+    data[at..at + 2]
+        .iter()
+        .fold(0, |all, &byte| all << 8 | u16::from(byte))
 }
 
 fn u32_at(data: &[u8], at: usize) -> u32 {
-    data[at..at + 4].iter().fold(0, |all, &byte| all << 8 | u32::from(byte))
+    data[at..at + 4]
+        .iter()
+        .fold(0, |all, &byte| all << 8 | u32::from(byte))
 }
 
 fn u64_at(data: &[u8], at: usize) -> u64 {
-    data[at..at + 8].iter().fold(0, |all, &byte| all << 8 | u64::from(byte))
+    data[at..at + 8]
+        .iter()
+        .fold(0, |all, &byte| all << 8 | u64::from(byte))
 }
 
 impl<'a> Reply<'a> {
@@ -67,18 +79,46 @@ impl<'a> Reply<'a> {
     pub fn parse(frame: &'a [u8]) -> Self {
         let op = frame[0];
         let body = &frame[HEADER_BYTES..];
-        let none = Self { op, ..Self::default() };
+        let none = Self {
+            op,
+            ..Self::default()
+        };
         match op {
             REPLY_WELCOME => {
                 let (fingerprint, rest) = body[3..].split_at(FINGERPRINT_BYTES);
                 let (proof, tail) = rest.split_at(PROOF_BYTES);
-                Self { code: body[0], keepalive_s: u16_at(body, 1), fingerprint, proof, tail, ..none }
+                Self {
+                    code: body[0],
+                    keepalive_s: u16_at(body, 1),
+                    fingerprint,
+                    proof,
+                    tail,
+                    ..none
+                }
             }
             REPLY_LEADER => Self { tail: body, ..none },
-            REPLY_DROPPED => Self { token: u64_at(body, 0), code: body[8], ..none },
-            REPLY_ERROR => Self { id: u64_at(body, 0), code: body[8], tail: &body[9..], ..none },
-            REPLY_GRANTED => Self { id: u64_at(body, 0), token: u64_at(body, 8), ms: u32_at(body, 16), ..none },
-            REPLY_EXTENDED => Self { id: u64_at(body, 0), ms: u32_at(body, 8), ..none },
+            REPLY_DROPPED => Self {
+                token: u64_at(body, 0),
+                code: body[8],
+                ..none
+            },
+            REPLY_ERROR => Self {
+                id: u64_at(body, 0),
+                code: body[8],
+                tail: &body[9..],
+                ..none
+            },
+            REPLY_GRANTED => Self {
+                id: u64_at(body, 0),
+                token: u64_at(body, 8),
+                ms: u32_at(body, 16),
+                ..none
+            },
+            REPLY_EXTENDED => Self {
+                id: u64_at(body, 0),
+                ms: u32_at(body, 8),
+                ..none
+            },
             REPLY_HOLDERS => Self {
                 id: u64_at(body, 0),
                 holders: u32_at(body, 8),
@@ -87,7 +127,10 @@ impl<'a> Reply<'a> {
                 tail: &body[20..],
                 ..none
             },
-            _ => Self { id: u64_at(body, 0), ..none },
+            _ => Self {
+                id: u64_at(body, 0),
+                ..none
+            },
         }
     }
 }
@@ -109,8 +152,12 @@ pub fn parse_holders(mut tail: &[u8]) -> Result<Vec<HolderEntry<'_>>, Malformed>
         if entries.len() == INSPECT_HOLDERS_MAX {
             return Err(wrong("is too long"));
         }
-        let (fixed, rest) = tail.split_at_checked(15).ok_or_else(|| wrong("is cut off"))?;
-        let (label, rest) = rest.split_at_checked(usize::from(fixed[14])).ok_or_else(|| wrong("is cut off"))?;
+        let (fixed, rest) = tail
+            .split_at_checked(15)
+            .ok_or_else(|| wrong("is cut off"))?;
+        let (label, rest) = rest
+            .split_at_checked(usize::from(fixed[14]))
+            .ok_or_else(|| wrong("is cut off"))?;
         let label = label_text(label).filter(|label| label.len() <= LABEL_BYTES_MAX);
         let entry = HolderEntry {
             token: u64_at(fixed, 0),
@@ -133,7 +180,8 @@ pub fn check_welcome(role: u8, keepalive_s: u16) -> Result<(), Malformed> {
         return Err(malformed("body", format!("role {role} is unknown")));
     }
     if !(KEEPALIVE_S_MIN..=KEEPALIVE_S_MAX).contains(&u32::from(keepalive_s)) {
-        let why = format!("keepalive_s {keepalive_s} is not {KEEPALIVE_S_MIN} to {KEEPALIVE_S_MAX}");
+        let why =
+            format!("keepalive_s {keepalive_s} is not {KEEPALIVE_S_MIN} to {KEEPALIVE_S_MAX}");
         return Err(malformed("body", why));
     }
     Ok(())

@@ -1,7 +1,8 @@
 //! Builds the frames that a client sends, each in a single buffer.
 
 use super::constants_gen::{
-    HEADER_BYTES, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING, OP_RELEASE,
+    HEADER_BYTES, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET, OP_CANCEL, OP_EXTEND, OP_INSPECT,
+    OP_PING, OP_RELEASE,
 };
 
 /// Starts a frame by writing the header for a body of the given length.
@@ -25,7 +26,13 @@ pub fn acquire(request_id: u64, wait_ms: u32, lease_ms: u32, key: &[u8]) -> Vec<
 
 /// Builds an acquire-limited (M) frame, which requests a single key that others may hold too.
 #[must_use]
-pub fn acquire_limited(request_id: u64, wait_ms: u32, lease_ms: u32, limit: u16, key: &[u8]) -> Vec<u8> {
+pub fn acquire_limited(
+    request_id: u64,
+    wait_ms: u32,
+    lease_ms: u32,
+    limit: u16,
+    key: &[u8],
+) -> Vec<u8> {
     let mut frame = begin(OP_ACQUIRE_LIMITED, 18 + key.len());
     frame.extend_from_slice(&request_id.to_be_bytes());
     frame.extend_from_slice(&wait_ms.to_be_bytes());

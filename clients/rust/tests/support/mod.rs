@@ -17,7 +17,8 @@ use watchdog::Watchdog;
 
 /// Returns a multiple of the unit of all real time in the tests. TEST_TIME_SCALE stretches it.
 pub fn units(count: u32) -> Duration {
-    let scale = std::env::var("TEST_TIME_SCALE").map_or(1.0, |scale| scale.parse().expect("a number"));
+    let scale =
+        std::env::var("TEST_TIME_SCALE").map_or(1.0, |scale| scale.parse().expect("a number"));
     Duration::from_millis(100).mul_f64(scale) * count
 }
 
@@ -37,13 +38,20 @@ impl Folder {
     pub fn new() -> Self {
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         // TMPDIR may be too long for the path of a Unix socket.
-        let path = PathBuf::from(format!("/tmp/ticketing-rust-{}-{number}", std::process::id()));
+        let path = PathBuf::from(format!(
+            "/tmp/ticketing-rust-{}-{number}",
+            std::process::id()
+        ));
         std::fs::create_dir_all(&path).expect("a folder");
         Self(path)
     }
 
     pub fn file(&self, name: &str) -> String {
-        self.0.join(name).to_str().expect("a path in UTF-8").to_owned()
+        self.0
+            .join(name)
+            .to_str()
+            .expect("a path in UTF-8")
+            .to_owned()
     }
 }
 
@@ -85,17 +93,30 @@ impl Server {
         let ready = loop {
             let text = std::fs::read_to_string(&ready_file).unwrap_or_default();
             if text.contains("pid=") {
-                break text.lines().filter_map(|line| line.split_once('=')).map(own).collect::<HashMap<_, _>>();
+                break text
+                    .lines()
+                    .filter_map(|line| line.split_once('='))
+                    .map(own)
+                    .collect::<HashMap<_, _>>();
             }
             let ended = child.lock().unwrap().try_wait().expect("its state");
             if ended.is_some() || Instant::now() > deadline {
                 let _ = child.lock().unwrap().kill(); // It may be gone already.
-                panic!("the server did not start:\n{}", std::fs::read_to_string(&output).unwrap_or_default());
+                panic!(
+                    "the server did not start:\n{}",
+                    std::fs::read_to_string(&output).unwrap_or_default()
+                );
             }
             std::thread::sleep(Duration::from_millis(20));
         };
         let url = ready["url"].clone();
-        Self { child, _watchdog: Watchdog::start(), folder, ready, url }
+        Self {
+            child,
+            _watchdog: Watchdog::start(),
+            folder,
+            ready,
+            url,
+        }
     }
 
     /// Kills the server and restarts it on the same port.
@@ -113,22 +134,30 @@ impl Server {
     }
 
     fn metric(&self, page: &str, name: &str) -> f64 {
-        page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap_or(0.0)
+        page.lines()
+            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+            .unwrap_or(0.0)
     }
 
     /// Returns the number of tickets and waiters on the server.
     pub fn counts(&self) -> (f64, f64) {
         let http = &self.ready["http-listen"];
         let address = http.as_str();
-        let mut stream = TcpStream::connect(address).unwrap_or_else(|error| panic!("{http}: {error}"));
-        let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+        let mut stream =
+            TcpStream::connect(address).unwrap_or_else(|error| panic!("{http}: {error}"));
+        let request =
+            format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).expect("a request");
         let mut page = String::new();
         stream.read_to_string(&mut page).expect("an answer");
         assert!(page.contains("ticketing_tickets"), "{page}");
         let states = ["attached", "held_back", "detached"];
-        let waiters = states.map(|state| self.metric(&page, &format!("ticketing_waiters{{state=\"{state}\"}}")));
-        (self.metric(&page, "ticketing_tickets "), waiters.iter().sum())
+        let waiters = states
+            .map(|state| self.metric(&page, &format!("ticketing_waiters{{state=\"{state}\"}}")));
+        (
+            self.metric(&page, "ticketing_tickets "),
+            waiters.iter().sum(),
+        )
     }
 
     /// Waits until the server has no tickets or waiters left.
@@ -139,7 +168,11 @@ impl Server {
     pub fn expect_counts(&self, tickets: f64, waiters: f64) {
         let deadline = Instant::now() + patience();
         while self.counts() != (tickets, waiters) {
-            assert!(Instant::now() < deadline, "tickets and waiters: {:?}", self.counts());
+            assert!(
+                Instant::now() < deadline,
+                "tickets and waiters: {:?}",
+                self.counts()
+            );
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -164,5 +197,8 @@ pub fn counts() -> (usize, usize) {
     let is_socket = |entry: &std::fs::DirEntry| {
         std::fs::read_link(entry.path()).is_ok_and(|to| to.to_string_lossy().starts_with("socket:"))
     };
-    (entries("/proc/self/task").count(), entries("/proc/self/fd").filter(is_socket).count())
+    (
+        entries("/proc/self/task").count(),
+        entries("/proc/self/fd").filter(is_socket).count(),
+    )
 }

@@ -29,7 +29,11 @@ pub struct Refusal {
 
 impl Refusal {
     pub fn new(code: u8, text: impl Into<String>) -> Self {
-        Refusal { code, text: text.into(), request_id: 0 }
+        Refusal {
+            code,
+            text: text.into(),
+            request_id: 0,
+        }
     }
 
     pub fn frame(&self) -> Vec<u8> {
@@ -41,7 +45,11 @@ impl Refusal {
     /// Read an error frame that the lock table wrote.
     pub fn of_frame(frame: &[u8]) -> Self {
         let body = &frame[HEADER_BYTES..];
-        Refusal { code: body[8], text: String::from_utf8_lossy(&body[9..]).into(), request_id: wire::u64_at(body, 0) }
+        Refusal {
+            code: body[8],
+            text: String::from_utf8_lossy(&body[9..]).into(),
+            request_id: wire::u64_at(body, 0),
+        }
     }
 }
 
@@ -81,8 +89,16 @@ pub fn sign_of_life() -> Vec<u8> {
 }
 
 pub fn greeting(authority: &Authority, nonce: &[u8]) -> Greeting {
-    let fields = [PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, authority.mode, authority.slot];
-    [GREETING_MAGIC, &fields, nonce].concat().try_into().expect("a nonce of 16 bytes")
+    let fields = [
+        PROTOCOL_VERSION_MIN,
+        PROTOCOL_VERSION,
+        authority.mode,
+        authority.slot,
+    ];
+    [GREETING_MAGIC, &fields, nonce]
+        .concat()
+        .try_into()
+        .expect("a nonce of 16 bytes")
 }
 
 /// The body of a well-formed hello.
@@ -94,21 +110,30 @@ impl<'a> Hello<'a> {
         let bad = |text: &str| Err(Refusal::new(ERROR_BAD_FRAME, text));
         // These are the first bytes of a PROXY protocol header, in its versions 1 and 2.
         if matches!(data.first(), Some(b'P' | b'\r')) {
-            return bad("op must be H (hello); if a load balancer sends PROXY protocol, turn it off");
+            return bad(
+                "op must be H (hello); if a load balancer sends PROXY protocol, turn it off",
+            );
         }
         if data.first().is_some_and(|&op| op != OP_HELLO) {
             return bad("op must be H (hello) before the welcome");
         }
-        let Some((length, rest)) = split_header(data) else { return Ok(None) };
+        let Some((length, rest)) = split_header(data) else {
+            return Ok(None);
+        };
         let (low, high) = (LABEL_AT + LABEL_BYTES_MIN, LABEL_AT + LABEL_BYTES_MAX);
         if !(low..=high).contains(&length) {
             return bad(&format!("length of hello must be {low} to {high}"));
         }
-        if rest.first().is_some_and(|version| !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(version)) {
+        if rest
+            .first()
+            .is_some_and(|version| !(PROTOCOL_VERSION_MIN..=PROTOCOL_VERSION).contains(version))
+        {
             let text = format!("version must be {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}");
             return Err(Refusal::new(ERROR_BAD_VERSION, text));
         }
-        let Some((body, after)) = rest.split_at_checked(length) else { return Ok(None) };
+        let Some((body, after)) = rest.split_at_checked(length) else {
+            return Ok(None);
+        };
         let label = &body[LABEL_AT..];
         if body[0] < SHARING_PROTOCOL && !label.iter().all(u8::is_ascii_graphic) {
             return bad("label must be printable ASCII without spaces");
@@ -139,15 +164,51 @@ impl<'a> Hello<'a> {
     /// Return the secret that made the MAC. Every secret is checked in constant time, so that the
     /// time reveals nothing about them.
     pub fn secret<'s>(&self, greeting: &Greeting, secrets: &'s [Secret]) -> Option<&'s Secret> {
-        let covered = [MAC_CONTEXT_CLIENT, greeting, &self.0[..MAC_AT], &self.0[LABEL_AT..]].concat();
-        let fits = |secret: &Secret| hmac::verify(&key(secret), &covered, &self.0[MAC_AT..LABEL_AT]).is_ok();
-        secrets.iter().fold(None, |found, secret| if fits(secret) { Some(secret) } else { found })
+        let covered = [
+            MAC_CONTEXT_CLIENT,
+            greeting,
+            &self.0[..MAC_AT],
+            &self.0[LABEL_AT..],
+        ]
+        .concat();
+        let fits = |secret: &Secret| {
+            hmac::verify(&key(secret), &covered, &self.0[MAC_AT..LABEL_AT]).is_ok()
+        };
+        secrets.iter().fold(
+            None,
+            |found, secret| if fits(secret) { Some(secret) } else { found },
+        )
     }
 
-    pub fn welcome(&self, greeting: &Greeting, secret: &Secret, authority: &Authority, keepalive_s: u16) -> Vec<u8> {
-        let fields = [&[authority.role][..], &keepalive_s.to_be_bytes(), &authority.fingerprint].concat();
-        let covered = [MAC_CONTEXT_SERVER, greeting, &self.0[NONCE_AT..MAC_AT], &fields, &authority.leader].concat();
-        frame(REPLY_WELCOME, &[&fields, hmac::sign(&key(secret), &covered).as_ref(), &authority.leader])
+    pub fn welcome(
+        &self,
+        greeting: &Greeting,
+        secret: &Secret,
+        authority: &Authority,
+        keepalive_s: u16,
+    ) -> Vec<u8> {
+        let fields = [
+            &[authority.role][..],
+            &keepalive_s.to_be_bytes(),
+            &authority.fingerprint,
+        ]
+        .concat();
+        let covered = [
+            MAC_CONTEXT_SERVER,
+            greeting,
+            &self.0[NONCE_AT..MAC_AT],
+            &fields,
+            &authority.leader,
+        ]
+        .concat();
+        frame(
+            REPLY_WELCOME,
+            &[
+                &fields,
+                hmac::sign(&key(secret), &covered).as_ref(),
+                &authority.leader,
+            ],
+        )
     }
 }
 
@@ -166,12 +227,20 @@ pub fn explain(data: &[u8], may_share: bool) -> Refusal {
     let bad = |text: String| Refusal::new(ERROR_BAD_FRAME, text);
     let op = data[0];
     let bounds = client_body_bytes(op).filter(|_| may_share || !wire::is_sharing_op(op));
-    let ops = if may_share { "A S R X C P M Q" } else { "A S R X C P" };
+    let ops = if may_share {
+        "A S R X C P M Q"
+    } else {
+        "A S R X C P"
+    };
     let (Some((low, high)), Some((length, rest))) = (bounds, split_header(data)) else {
         return bad(format!("op must be one of H {ops} (got 0x{op:02X})"));
     };
     let name = match op {
-        OP_HELLO => return bad(format!("op must be one of {ops} after the welcome (got a second H)")),
+        OP_HELLO => {
+            return bad(format!(
+                "op must be one of {ops} after the welcome (got a second H)"
+            ))
+        }
         OP_ACQUIRE => "acquire",
         OP_ACQUIRE_SET => "acquire_set",
         OP_ACQUIRE_LIMITED => "acquire_limited",
@@ -182,14 +251,22 @@ pub fn explain(data: &[u8], may_share: bool) -> Refusal {
         _ => "ping",
     };
     if !(low..=high).contains(&length) {
-        return bad(format!("length of {name} must be {low} to {high} (got {length})"));
+        return bad(format!(
+            "length of {name} must be {low} to {high} (got {length})"
+        ));
     }
     let text = if op == OP_ACQUIRE_LIMITED {
-        format!("limit must be {HOLDER_LIMIT_MIN} to {HOLDER_LIMIT_SHARED} (got {})", wire::u16_at(rest, TAIL_AT))
+        format!(
+            "limit must be {HOLDER_LIMIT_MIN} to {HOLDER_LIMIT_SHARED} (got {})",
+            wire::u16_at(rest, TAIL_AT)
+        )
     } else {
         explain_keys(rest[TAIL_AT], &rest[TAIL_AT + 1..length])
     };
-    Refusal { request_id: wire::u64_at(rest, 0), ..bad(text) }
+    Refusal {
+        request_id: wire::u64_at(rest, 0),
+        ..bad(text)
+    }
 }
 
 fn explain_keys(count: u8, mut rest: &[u8]) -> String {
@@ -208,7 +285,10 @@ fn explain_keys(count: u8, mut rest: &[u8]) -> String {
             return format!("keys: the body ends inside key {place} of {count}");
         };
         if key <= before {
-            return format!("keys must be in ascending order (check keys {} and {place})", place - 1);
+            return format!(
+                "keys must be in ascending order (check keys {} and {place})",
+                place - 1
+            );
         }
         (before, rest) = (key, after);
     }

@@ -18,12 +18,18 @@ pub struct Object {
 impl Object {
     #[expect(clippy::new_without_default)]
     pub fn new() -> Self {
-        Object { text: "{}".into(), space: " " }
+        Object {
+            text: "{}".into(),
+            space: " ",
+        }
     }
 
     /// Like `new`, but without spaces between the object's own fields.
     pub fn compact() -> Self {
-        Object { space: "", ..Object::new() }
+        Object {
+            space: "",
+            ..Object::new()
+        }
     }
 
     pub fn with(mut self, name: &str, value: impl Json) -> Self {
@@ -40,7 +46,9 @@ impl Object {
 
     /// Add any number of fields. With an `Option`, this adds a field or leaves it out.
     pub fn with_all<'a>(self, fields: impl IntoIterator<Item = (&'a str, impl Json)>) -> Self {
-        fields.into_iter().fold(self, |object, (name, value)| object.with(name, value))
+        fields
+            .into_iter()
+            .fold(self, |object, (name, value)| object.with(name, value))
     }
 }
 
@@ -118,7 +126,17 @@ impl<T: Json> Json for Vec<T> {
 
 #[test]
 fn objects_and_arrays_nest() {
-    let holders = vec![Object::new().with("label", "a \"b\"\n").with("limit", None::<u32>), Object::new()];
-    let key = Object::compact().with("waiters", 2_u32).with("holders", holders);
-    assert_eq!(&*key, r#"{"waiters":2,"holders":[{"label": "a \"b\"\u000a", "limit": null}, {}]}"#);
+    let holders = vec![
+        Object::new()
+            .with("label", "a \"b\"\n")
+            .with("limit", None::<u32>),
+        Object::new(),
+    ];
+    let key = Object::compact()
+        .with("waiters", 2_u32)
+        .with("holders", holders);
+    assert_eq!(
+        &*key,
+        r#"{"waiters":2,"holders":[{"label": "a \"b\"\u000a", "limit": null}, {}]}"#
+    );
 }

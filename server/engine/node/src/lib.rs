@@ -62,6 +62,13 @@ pub fn explain(error: &std::io::Error) -> String {
     /// Linux, macOS and the BSDs agree on this number.
     const EMFILE: i32 = 24;
     let text = error.to_string();
-    let advice = if error.raw_os_error() == Some(EMFILE) { "; raise LimitNOFILE (ulimit -n)" } else { "" };
-    format!("{}{advice}", text.split(" (os error ").next().unwrap_or_default())
+    let advice = if error.raw_os_error() == Some(EMFILE) {
+        "; raise LimitNOFILE (ulimit -n)"
+    } else {
+        ""
+    };
+    format!(
+        "{}{advice}",
+        text.split(" (os error ").next().unwrap_or_default()
+    )
 }

@@ -31,7 +31,9 @@ impl Level {
     /// Put this level's priority before each line. systemd's journal reads it, and removes it from the text.
     pub fn for_journal(self, text: &str) -> String {
         let priority = ["<7>", "<6>", "<4>", "<3>"][self as usize];
-        text.split_inclusive('\n').flat_map(|line| [priority, line]).collect()
+        text.split_inclusive('\n')
+            .flat_map(|line| [priority, line])
+            .collect()
     }
 }
 
@@ -58,7 +60,12 @@ impl Value {
     }
 
     pub fn list(items: impl IntoIterator<Item = impl Display>) -> Self {
-        Value::List(items.into_iter().map(|item| item.to_string().into()).collect())
+        Value::List(
+            items
+                .into_iter()
+                .map(|item| item.to_string().into())
+                .collect(),
+        )
     }
 
     fn as_text(&self) -> String {
@@ -66,9 +73,11 @@ impl Value {
             Value::Plain(text) => text.clone(),
             Value::Null => String::new(),
             Value::Text(text) => field_text(text),
-            Value::List(items) => {
-                items.iter().map(|item| field_text(item).replace(',', "\\x2c")).collect::<Vec<_>>().join(",")
-            }
+            Value::List(items) => items
+                .iter()
+                .map(|item| field_text(item).replace(',', "\\x2c"))
+                .collect::<Vec<_>>()
+                .join(","),
         };
         match shown {
             _ if shown.is_empty() => "-".into(),
@@ -84,7 +93,9 @@ impl Json for Value {
             Value::Plain(text) => Raw(text).write(out),
             Value::Null => Raw("null").write(out),
             Value::Text(text) => json_word(text).write(out),
-            Value::List(items) => Vec::from_iter(items.iter().map(|item| json_word(item))).write(out),
+            Value::List(items) => {
+                Vec::from_iter(items.iter().map(|item| json_word(item))).write(out)
+            }
         }
     }
 }
@@ -128,8 +139,20 @@ impl Default for Logger {
 
 impl Logger {
     /// `write` gets each line, with its line ending. It must not block.
-    pub fn new(write: impl Fn(String) + 'static, clock: fn() -> SystemTime, is_json: bool, level: Level) -> Self {
-        Logger { write: Rc::new(write), clock, is_json, level, is_journal: false, allowances: Rc::default() }
+    pub fn new(
+        write: impl Fn(String) + 'static,
+        clock: fn() -> SystemTime,
+        is_json: bool,
+        level: Level,
+    ) -> Self {
+        Logger {
+            write: Rc::new(write),
+            clock,
+            is_json,
+            level,
+            is_journal: false,
+            allowances: Rc::default(),
+        }
     }
 
     /// Return a logger that discards its lines.
@@ -138,7 +161,14 @@ impl Logger {
     }
 
     /// Log an event that clients can cause, unless it has been too frequent.
-    pub fn limited(&self, now: u64, level: Level, event: &'static str, text: &str, fields: impl FnOnce() -> Fields) {
+    pub fn limited(
+        &self,
+        now: u64,
+        level: Level,
+        event: &'static str,
+        text: &str,
+        fields: impl FnOnce() -> Fields,
+    ) {
         if let Some(last) = self.allow(now, level, event) {
             self.always(level, event, text, [fields(), last].concat());
         }
@@ -155,25 +185,51 @@ impl Logger {
             *suppressed += 1;
             return None;
         }
-        Some(Vec::from_iter((*suppressed > 0).then(|| ("suppressed", Value::plain(std::mem::take(suppressed))))))
+        Some(Vec::from_iter((*suppressed > 0).then(|| {
+            ("suppressed", Value::plain(std::mem::take(suppressed)))
+        })))
     }
 
     pub fn always(&self, level: Level, event: &str, text: &str, fields: Fields) {
         if level < self.level {
             return;
         }
-        let (time, name) = (humantime::format_rfc3339_millis((self.clock)()), level.name());
+        let (time, name) = (
+            humantime::format_rfc3339_millis((self.clock)()),
+            level.name(),
+        );
         let show = if self.is_json { json_word } else { defused };
-        let text = text.split_whitespace().map(|word| show(word.as_bytes())).collect::<Vec<_>>().join(" ");
+        let text = text
+            .split_whitespace()
+            .map(|word| show(word.as_bytes()))
+            .collect::<Vec<_>>()
+            .join(" ");
         let line = if self.is_json {
-            let start = Object::new().with("time", time.to_string()).with("level", name).with("event", event);
-            format!("{}\n", &*start.with_all(fields).with_all((!text.is_empty()).then_some(("text", text))))
+            let start = Object::new()
+                .with("time", time.to_string())
+                .with("level", name)
+                .with("event", event);
+            format!(
+                "{}\n",
+                &*start
+                    .with_all(fields)
+                    .with_all((!text.is_empty()).then_some(("text", text)))
+            )
         } else {
-            let pairs = fields.iter().map(|(name, value)| format!(" {name}={}", value.as_text()));
+            let pairs = fields
+                .iter()
+                .map(|(name, value)| format!(" {name}={}", value.as_text()));
             let pairs = pairs.chain((!text.is_empty()).then(|| format!(": {text}")));
-            format!("{time} {name} {event}{}\n", pairs.collect::<Vec<_>>().concat())
+            format!(
+                "{time} {name} {event}{}\n",
+                pairs.collect::<Vec<_>>().concat()
+            )
         };
-        self.raw(if self.is_journal { level.for_journal(&line) } else { line });
+        self.raw(if self.is_journal {
+            level.for_journal(&line)
+        } else {
+            line
+        });
     }
 
     pub fn raw(&self, text: String) {
@@ -185,7 +241,11 @@ impl Logger {
 /// gets each character's offset too.
 fn escaped(data: &[u8], is_escaped: impl Fn(usize, char) -> bool) -> String {
     let (mut shown, mut at) = (String::new(), 0);
-    let hex = |shown: &mut String, bytes: &[u8]| bytes.iter().for_each(|byte| _ = write!(shown, "\\x{byte:02x}"));
+    let hex = |shown: &mut String, bytes: &[u8]| {
+        bytes
+            .iter()
+            .for_each(|byte| _ = write!(shown, "\\x{byte:02x}"))
+    };
     for chunk in data.utf8_chunks() {
         for letter in chunk.valid().chars() {
             if is_escaped(at, letter) {
@@ -212,15 +272,19 @@ pub fn is_hidden(letter: char) -> bool {
 
 fn field_text(data: &[u8]) -> String {
     let is_at_an_end = |at: usize| at == 0 || at + 1 == data.len();
-    escaped(data, |at, letter| is_hidden(letter) || "\"\\".contains(letter) || (letter == ' ' && is_at_an_end(at)))
+    escaped(data, |at, letter| {
+        is_hidden(letter) || "\"\\".contains(letter) || (letter == ' ' && is_at_an_end(at))
+    })
 }
 
 /// Return a key as text for people, which `ticketing-admin` turns back into the same bytes.
 pub fn readable(key: &[u8]) -> String {
-    escaped(key, |at, letter| match (letter, &key[at + letter.len_utf8()..]) {
-        (' ', rest) => at == 0 || rest.is_empty(),
-        ('\\', [b'x', high, low, ..]) => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),
-        _ => is_hidden(letter),
+    escaped(key, |at, letter| {
+        match (letter, &key[at + letter.len_utf8()..]) {
+            (' ', rest) => at == 0 || rest.is_empty(),
+            ('\\', [b'x', high, low, ..]) => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),
+            _ => is_hidden(letter),
+        }
     })
 }
 
@@ -231,7 +295,9 @@ pub fn defused(data: &[u8]) -> String {
 
 /// Return bytes as printable ASCII without spaces, quotes or backslashes. All others are written as `\xNN`.
 pub fn json_word(data: &[u8]) -> String {
-    escaped(data, |_, letter| !letter.is_ascii_graphic() || "\"\\".contains(letter))
+    escaped(data, |_, letter| {
+        !letter.is_ascii_graphic() || "\"\\".contains(letter)
+    })
 }
 
 #[cfg(test)]
@@ -241,12 +307,21 @@ mod tests {
     #[test]
     fn a_flood_is_suppressed_and_counted() {
         let (lines, written) = std::sync::mpsc::channel();
-        let log = Logger::new(move |line| lines.send(line).unwrap(), SystemTime::now, false, Level::Info);
+        let log = Logger::new(
+            move |line| lines.send(line).unwrap(),
+            SystemTime::now,
+            false,
+            Level::Info,
+        );
         for now in [0; 25].into_iter().chain([NS_PER_LINE]) {
             log.limited(now, Level::Info, "event", "", Vec::new);
         }
         let written: Vec<String> = written.try_iter().collect();
         assert_eq!(written.len(), 21);
-        assert!(written[20].ends_with(" info event suppressed=5\n"), "{}", written[20]);
+        assert!(
+            written[20].ends_with(" info event suppressed=5\n"),
+            "{}",
+            written[20]
+        );
     }
 }

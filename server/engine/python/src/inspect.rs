@@ -15,23 +15,55 @@ fn id(py: Python<'_>, number: u64) -> Bound<'_, PyBytes> {
 }
 
 fn names<'py>(py: Python<'py>, table: &Table, names: &Names) -> PyResult<Bound<'py, PyTuple>> {
-    PyTuple::new(py, names.cells().iter().map(|&cell| PyBytes::new(py, table.keys.bytes(cell))))
+    PyTuple::new(
+        py,
+        names
+            .cells()
+            .iter()
+            .map(|&cell| PyBytes::new(py, table.keys.bytes(cell))),
+    )
 }
 
 /// Return a ticket as a tuple with the fields of `TicketRecord`.
 fn ticket_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Bound<'py, PyTuple>> {
     let it = &table.tickets[number];
-    let (keys, label) = (names(py, table, &it.keys)?, PyBytes::new(py, table.label_of(number)));
+    let (keys, label) = (
+        names(py, table, &it.keys)?,
+        PyBytes::new(py, table.label_of(number)),
+    );
     let (owner, client) = (id(py, it.owner), id(py, it.client));
-    (it.token, keys, owner, client, it.began_ns, table.lease_end(number), it.keys.limit(), label).into_pyobject(py)
+    (
+        it.token,
+        keys,
+        owner,
+        client,
+        it.began_ns,
+        table.lease_end(number),
+        it.keys.limit(),
+        label,
+    )
+        .into_pyobject(py)
 }
 
 /// Return a waiter's index and fields as a tuple.
 fn waiter_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Bound<'py, PyTuple>> {
     let it = &table.waiters[number];
-    let link = table.links.get(it.link).map(|link| (link.term, link.number));
+    let link = table
+        .links
+        .get(it.link)
+        .map(|link| (link.term, link.number));
     let keys = names(py, table, &it.keys)?;
-    (number, it.joined, id(py, it.client), keys, link, it.arrived_ns, it.wait_end_ns, it.keys.limit()).into_pyobject(py)
+    (
+        number,
+        it.joined,
+        id(py, it.client),
+        keys,
+        link,
+        it.arrived_ns,
+        it.wait_end_ns,
+        it.keys.limit(),
+    )
+        .into_pyobject(py)
 }
 
 fn histogram(of: &Histogram) -> (Vec<u64>, u128) {
@@ -46,7 +78,10 @@ pub fn oldest_of<'py>(
     key: &[u8],
 ) -> PyResult<Option<(u64, Bound<'py, PyBytes>, u16)>> {
     let table = table.read()?;
-    Ok(table.tickets.get(table.ticket_of(key)).map(|it| (it.token, id(py, it.client), it.keys.limit())))
+    Ok(table
+        .tickets
+        .get(table.ticket_of(key))
+        .map(|it| (it.token, id(py, it.client), it.keys.limit())))
 }
 
 /// Return when the oldest of all tickets was granted, or None.
@@ -66,19 +101,35 @@ pub fn holders<'py>(
 ) -> PyResult<Vec<Bound<'py, PyTuple>>> {
     let table = table.read()?;
     let (_, tickets) = table.holders_of(table.keys.find(key), after);
-    tickets.take(limit).map(|number| ticket_row(py, table, number)).collect()
+    tickets
+        .take(limit)
+        .map(|number| ticket_row(py, table, number))
+        .collect()
 }
 
 /// Return a key's numbers of attached waiters, detached waiters and holders, and the smallest limit
 /// among the holders. Return None if the key is free and has no waiters.
 #[allow(clippy::type_complexity)]
 #[pyfunction]
-pub fn slot_of(table: &PyTable, key: &[u8]) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
+pub fn slot_of(
+    table: &PyTable,
+    key: &[u8],
+) -> PyResult<Option<(usize, usize, usize, Option<u16>)>> {
     let table = table.read()?;
-    let Some(cell) = table.keys.get(table.keys.find(key)) else { return Ok(None) };
-    let (attached, detached) = table.queues.get(cell.queue).map_or((0, 0), |it| (it.attached(), it.detached));
+    let Some(cell) = table.keys.get(table.keys.find(key)) else {
+        return Ok(None);
+    };
+    let (attached, detached) = table
+        .queues
+        .get(cell.queue)
+        .map_or((0, 0), |it| (it.attached(), it.detached));
     Ok(Some(match table.holders_with(cell.ticket) {
-        Some(holders) => (attached, detached, holders.tickets.len(), Some(holders.limit())),
+        Some(holders) => (
+            attached,
+            detached,
+            holders.tickets.len(),
+            Some(holders.limit()),
+        ),
         None if cell.ticket == NONE => (attached, detached, 0, None),
         None => (attached, detached, 1, Some(1)),
     }))
@@ -117,7 +168,9 @@ pub fn waiters<'py>(
     let mut next = table.line.first;
     if let Some((number, joined)) = place {
         let found = table.waiters.get(number).filter(|it| it.joined == joined);
-        next = found.ok_or_else(|| PyLookupError::new_err("the waiter has left"))?.after;
+        next = found
+            .ok_or_else(|| PyLookupError::new_err("the waiter has left"))?
+            .after;
     }
     let mut rows = Vec::new();
     while next != NONE && rows.len() < limit {
@@ -143,7 +196,11 @@ pub fn queue<'py>(
         return Ok(Vec::new());
     }
     let queue = &table.queues[table.keys[cell].queue];
-    queue.attached_after(joined).take(limit).map(|number| waiter_row(py, table, number)).collect()
+    queue
+        .attached_after(joined)
+        .take(limit)
+        .map(|number| waiter_row(py, table, number))
+        .collect()
 }
 
 /// Return all metric values, keyed by name.
@@ -154,7 +211,12 @@ pub fn counts<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDi
     let results = PyDict::new(py);
     for (op, answers) in OPS.iter().zip(&table.counts.results) {
         for (answer, &count) in ANSWERS.iter().zip(answers) {
-            if count > 0 || matches!((*op, *answer), ("acquire", "granted") | ("release", "released")) {
+            if count > 0
+                || matches!(
+                    (*op, *answer),
+                    ("acquire", "granted") | ("release", "released")
+                )
+            {
                 results.set_item((op, answer), count)?;
             }
         }
@@ -167,7 +229,12 @@ pub fn counts<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDi
     for (name, of) in WAITS.iter().zip(&table.counts.waits) {
         waits.set_item(name, histogram(of))?;
     }
-    let longest = table.queues.iter().map(|(_, queue)| queue.len()).max().unwrap_or(0);
+    let longest = table
+        .queues
+        .iter()
+        .map(|(_, queue)| queue.len())
+        .max()
+        .unwrap_or(0);
     counts.set_item("results", results)?;
     counts.set_item("ended", ended)?;
     counts.set_item("waits", waits)?;

@@ -27,12 +27,19 @@ struct PyTable {
 
 impl PyTable {
     fn new(table: Table) -> Self {
-        PyTable { table, batch: Batch::default(), is_half_changed: false, trims: Trims::default() }
+        PyTable {
+            table,
+            batch: Batch::default(),
+            is_half_changed: false,
+            trims: Trims::default(),
+        }
     }
 
     fn read(&self) -> PyResult<&Table> {
         if self.is_half_changed {
-            return Err(PyRuntimeError::new_err("the lock table failed in the middle of a change"));
+            return Err(PyRuntimeError::new_err(
+                "the lock table failed in the middle of a change",
+            ));
         }
         Ok(&self.table)
     }
@@ -66,7 +73,8 @@ impl PyTable {
     #[new]
     fn create(first_token: u64, limits: [u64; 9]) -> PyResult<Self> {
         let last_token = first_token.checked_sub(1);
-        let last_token = last_token.ok_or_else(|| PyValueError::new_err("first_token must be at least 1"))?;
+        let last_token =
+            last_token.ok_or_else(|| PyValueError::new_err("first_token must be at least 1"))?;
         Ok(PyTable::new(Table::new(last_token, Limits(limits))))
     }
 
@@ -74,7 +82,9 @@ impl PyTable {
     /// respond to its peers while it loads a large table.
     #[staticmethod]
     fn load(py: Python<'_>, image: &[u8]) -> PyResult<Self> {
-        py.detach(|| image::load(image)).map(PyTable::new).map_err(PyValueError::new_err)
+        py.detach(|| image::load(image))
+            .map(PyTable::new)
+            .map_err(PyValueError::new_err)
     }
 
     fn dump<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyBytes>> {
@@ -96,14 +106,23 @@ impl PyTable {
     ) -> PyResult<()> {
         let current = self.read()?.term;
         if term <= current {
-            return Err(PyValueError::new_err(format!("term {term} after term {current}")));
+            return Err(PyValueError::new_err(format!(
+                "term {term} after term {current}"
+            )));
         }
         if version > TABLE_VERSION.into() {
             let text = format!("the table version must be at most {TABLE_VERSION} (got {version})");
             return Err(PyValueError::new_err(text));
         }
         self.change(|table, _| {
-            table.begin_term(term, version as u8, Limits(limits), failover_grace_ms, token_floor, now_ns);
+            table.begin_term(
+                term,
+                version as u8,
+                Limits(limits),
+                failover_grace_ms,
+                token_floor,
+                now_ns,
+            );
         })
     }
 
@@ -119,7 +138,9 @@ impl PyTable {
     /// table unchanged.
     fn apply(&mut self, payload: &[u8], term: u64, now_ns: u64) -> PyResult<()> {
         self.change(|table, batch| {
-            batch.read(payload, table.version >= SHARING_VERSION, |number| table.connections.contains_key(&number))?;
+            batch.read(payload, table.version >= SHARING_VERSION, |number| {
+                table.connections.contains_key(&number)
+            })?;
             table.apply(batch, term, now_ns);
             Ok(())
         })?
@@ -133,7 +154,12 @@ impl PyTable {
     fn count_requests(&self, data: &[u8], may_share: bool) -> Option<(usize, usize)> {
         let (mut count, mut at) = (0, 0);
         loop {
-            match wire::frame(data, at, data.len(), may_share && self.table.version >= SHARING_VERSION) {
+            match wire::frame(
+                data,
+                at,
+                data.len(),
+                may_share && self.table.version >= SHARING_VERSION,
+            ) {
                 Frame::Request(_, length) => (count, at) = (count + 1, at + length),
                 Frame::Incomplete => return Some((count, at)),
                 Frame::Ping(_) | Frame::Invalid => return None,
@@ -144,7 +170,13 @@ impl PyTable {
     /// Decide how many of the requests in `body` to accept, and return that number and their total
     /// cost. `room` is the remaining work budget. The last accepted request may take the total over
     /// budget.
-    fn fit_to_budget(&mut self, client: &[u8], kind: u8, body: &[u8], room: usize) -> PyResult<(usize, usize)> {
+    fn fit_to_budget(
+        &mut self,
+        client: &[u8],
+        kind: u8,
+        body: &[u8],
+        room: usize,
+    ) -> PyResult<(usize, usize)> {
         self.change(|table, batch| {
             batch.clear();
             batch.data.extend_from_slice(body);
@@ -165,8 +197,13 @@ impl PyTable {
         self.change(|table, _| table.apply(&inbox.batch, table.term, now_ns))?;
         inbox.batch.clear();
         self.trim(now_ns);
-        let has_refusals_or_events = !self.table.refused.is_empty() || !self.table.counts.events.is_empty();
-        Ok((self.take_replies(py)?, self.table.wake_at(), has_refusals_or_events))
+        let has_refusals_or_events =
+            !self.table.refused.is_empty() || !self.table.counts.events.is_empty();
+        Ok((
+            self.take_replies(py)?,
+            self.table.wake_at(),
+            has_refusals_or_events,
+        ))
     }
 
     /// Return all pending replies, so that the caller can include them in its checksum.
@@ -197,7 +234,10 @@ impl PyTable {
     /// Return the connections that sent an invalid request, and the error for each.
     fn take_refused<'py>(&mut self, py: Python<'py>) -> Vec<(u64, Bound<'py, PyBytes>)> {
         let refused = std::mem::take(&mut self.table.refused);
-        refused.into_iter().map(|(number, frame)| (number, PyBytes::new(py, &frame))).collect()
+        refused
+            .into_iter()
+            .map(|(number, frame)| (number, PyBytes::new(py, &frame)))
+            .collect()
     }
 
     /// Remove and return the pending events. Each event has a name. A ticket event also has the
@@ -215,7 +255,13 @@ impl PyTable {
                     events.append((name, keys, token, client, held_ns, reason))?;
                 }
                 Event::OldToken(key, token, client) => {
-                    events.append(("grace_too_short", [PyBytes::new(py, &key)], token, client, 0))?;
+                    events.append((
+                        "grace_too_short",
+                        [PyBytes::new(py, &key)],
+                        token,
+                        client,
+                        0,
+                    ))?;
                 }
                 Event::Forbidden(keys, client) => {
                     let keys: Vec<_> = keys.iter().map(|key| PyBytes::new(py, key)).collect();
@@ -295,11 +341,14 @@ impl Inbox {
             rest = self.rests.remove(&number).unwrap_or_default();
         }
         let may_share = self.older.is_empty() || !self.older.contains(&number);
-        let is_valid = self.batch.feed(number, may_share, data, &mut rest, &mut pongs);
+        let is_valid = self
+            .batch
+            .feed(number, may_share, data, &mut rest, &mut pongs);
         if is_valid && !rest.is_empty() {
             self.rests.insert(number, std::mem::take(&mut rest));
         }
-        (!is_valid || !pongs.is_empty()).then(|| (PyBytes::new(py, &pongs), PyBytes::new(py, &rest)))
+        (!is_valid || !pongs.is_empty())
+            .then(|| (PyBytes::new(py, &pongs), PyBytes::new(py, &rest)))
     }
 
     /// Add a connection. `body` is the body of its `CONNECT` run.
@@ -335,7 +384,9 @@ impl Inbox {
 
 impl Inbox {
     fn add(&mut self, number: u64, kind: u8, body: &[&[u8]]) -> PyResult<()> {
-        self.batch.push(number, kind, body).map_err(PyValueError::new_err)
+        self.batch
+            .push(number, kind, body)
+            .map_err(PyValueError::new_err)
     }
 }
 
@@ -347,7 +398,9 @@ mod ticketing_engine {
     const INTERFACE: u32 = 8;
 
     #[pymodule_export]
-    use super::inspect::{counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, slot_of, waiters};
+    use super::inspect::{
+        counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, slot_of, waiters,
+    };
     #[pymodule_export]
     use super::{Inbox, PyTable};
 }

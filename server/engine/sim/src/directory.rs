@@ -30,7 +30,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl PyDirectory {
     pub fn new(object: &Object) -> PyResult<Arc<Self>> {
         let (label, object) = (field!(object, label), object.clone().unbind());
-        Ok(Arc::new(PyDirectory { object, label, fatal: Mutex::default(), cached: Mutex::default() }))
+        Ok(Arc::new(PyDirectory {
+            object,
+            label,
+            fatal: Mutex::default(),
+            cached: Mutex::default(),
+        }))
     }
 
     /// Run code that uses this directory. A fatal exception is raised even if that code has ignored it.
@@ -38,7 +43,9 @@ impl PyDirectory {
         let result = guarded(call);
         // Others may change the files before the next call.
         *lock(&self.cached) = None;
-        lock(&self.fatal).as_ref().map_or(result, |error| Err(Python::attach(|py| error.clone_ref(py))))
+        lock(&self.fatal).as_ref().map_or(result, |error| {
+            Err(Python::attach(|py| error.clone_ref(py)))
+        })
     }
 
     fn call<T>(
@@ -52,15 +59,25 @@ impl PyDirectory {
             return Err(ended());
         }
         Python::attach(|py| {
-            self.object.bind(py).call_method1(method, arguments).and_then(convert).map_err(|error| {
-                match error.value(py).getattr("errno").and_then(|number| number.extract()) {
-                    Ok(number) if error.is_instance_of::<PyOSError>(py) => io::Error::from_raw_os_error(number),
-                    _ => {
-                        *lock(&self.fatal) = Some(error);
-                        ended()
+            self.object
+                .bind(py)
+                .call_method1(method, arguments)
+                .and_then(convert)
+                .map_err(|error| {
+                    match error
+                        .value(py)
+                        .getattr("errno")
+                        .and_then(|number| number.extract())
+                    {
+                        Ok(number) if error.is_instance_of::<PyOSError>(py) => {
+                            io::Error::from_raw_os_error(number)
+                        }
+                        _ => {
+                            *lock(&self.fatal) = Some(error);
+                            ended()
+                        }
                     }
-                }
-            })
+                })
         })
     }
 
@@ -87,9 +104,15 @@ impl Directory for PyDirectory {
         let mut cached = lock(&self.cached);
         let (_, data) = match cached.take().filter(|(known, _)| known == name) {
             Some(file) => cached.insert(file),
-            None => cached.insert((name.into(), self.call("read", (name,), |data| Ok(data.extract()?))?)),
+            None => cached.insert((
+                name.into(),
+                self.call("read", (name,), |data| Ok(data.extract()?))?,
+            )),
         };
-        buffer.copy_from_slice(data.get(offset..offset + buffer.len()).ok_or(ErrorKind::UnexpectedEof)?);
+        buffer.copy_from_slice(
+            data.get(offset..offset + buffer.len())
+                .ok_or(ErrorKind::UnexpectedEof)?,
+        );
         Ok(())
     }
 

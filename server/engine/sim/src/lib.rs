@@ -14,7 +14,9 @@ use std::panic::{catch_unwind, AssertUnwindSafe};
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use ticketing_node::cluster::entries::{BYTES_MAX, REQUESTS_MAX, SHARE_MAX, WORK_MAX, WORK_PER_TURN};
+use ticketing_node::cluster::entries::{
+    BYTES_MAX, REQUESTS_MAX, SHARE_MAX, WORK_MAX, WORK_PER_TURN,
+};
 use ticketing_node::cluster::values::SnapshotPolicy;
 use ticketing_node::raft::messages::ENTRY_OVERHEAD_BYTES;
 use ticketing_node::raft::timing::{Timing, Windows};
@@ -28,7 +30,10 @@ pyo3::create_exception!(ticketing_rust_node, Panic, PyException);
 /// Run Rust code that may panic. PyO3's own exception is no `Exception`, so it would end a whole run of seeds.
 fn guarded<T>(call: impl FnOnce() -> T) -> PyResult<T> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|payload| {
-        let text = payload.downcast_ref::<String>().map(String::as_str).or(payload.downcast_ref::<&str>().copied());
+        let text = payload
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or(payload.downcast_ref::<&str>().copied());
         Panic::new_err(text.unwrap_or("a panic without a message").to_owned())
     })
 }
@@ -37,7 +42,12 @@ fn guarded<T>(call: impl FnOnce() -> T) -> PyResult<T> {
 fn entropy_of(numbers: &Object) -> Entropy {
     let numbers = numbers.clone().unbind();
     Box::new(move || {
-        let drawn = Python::attach(|py| numbers.bind(py).call_method0(pyo3::intern!(py, "__next__"))?.extract());
+        let drawn = Python::attach(|py| {
+            numbers
+                .bind(py)
+                .call_method0(pyo3::intern!(py, "__next__"))?
+                .extract()
+        });
         drawn.expect("another random number")
     })
 }

@@ -63,7 +63,10 @@ impl PyNode {
     /// Call the dispatcher with the handle of a connection that has not been removed.
     fn on_connection<T>(&self, number: u64, call: impl FnOnce(&mut Node, u32) -> T) -> PyResult<T> {
         self.run(|node| {
-            assert_eq!(node.serving.connections[number as u32].number, number, "the connection was removed");
+            assert_eq!(
+                node.serving.connections[number as u32].number, number,
+                "the connection was removed"
+            );
             call(node, number as u32)
         })
     }
@@ -74,7 +77,13 @@ impl PyNode {
         call: impl FnOnce(&mut Node, &mut Interpreter, &mut Recorder),
     ) -> PyResult<Vec<Call<'py>>> {
         let mut recorder = Recorder::new(py, &self.reader);
-        self.directory.run(|| call(&mut self.node.borrow_mut(), &mut self.interpreter, &mut recorder))?;
+        self.directory.run(|| {
+            call(
+                &mut self.node.borrow_mut(),
+                &mut self.interpreter,
+                &mut recorder,
+            )
+        })?;
         self.refilled += recorder.refilled;
         recorder.into_calls()
     }
@@ -104,19 +113,31 @@ impl PyNode {
             succession: field!(settings, succession),
             timing,
             windows,
-            policy: SnapshotPolicy { cached_bytes, step_bytes: STEP_BYTES, ..policy },
+            policy: SnapshotPolicy {
+                cached_bytes,
+                step_bytes: STEP_BYTES,
+                ..policy
+            },
         };
         let ((writer, lines), wall_ms) = (channel(), Rc::new(Cell::new(0)));
         let clock = wall_ms.clone();
         let surroundings = Surroundings {
             limits: Limits::default(),
             secrets: Vec::new(),
-            log: Logger::new(move |line| _ = writer.send(line), || SystemTime::UNIX_EPOCH, false, Level::Info),
+            log: Logger::new(
+                move |line| _ = writer.send(line),
+                || SystemTime::UNIX_EPOCH,
+                false,
+                Level::Info,
+            ),
             jitter: entropy_of(entropy),
             ids: entropy_of(entropy),
             wall_ms: Box::new(move || clock.get()),
         };
-        let (restored, file) = (store.opened.restored.clone(), store.opened.snapshot_file.as_deref());
+        let (restored, file) = (
+            store.opened.restored.clone(),
+            store.opened.snapshot_file.as_deref(),
+        );
         let node = guarded(|| Node::new(settings, restored, file, surroundings, now_ns))?;
         Ok(PyNode {
             node: Rc::new(RefCell::new(node.map_err(PyValueError::new_err)?)),
@@ -172,8 +193,15 @@ impl PyNode {
     }
 
     fn applied_after(&self, index: u64) -> PyResult<As<Vec<Entry>>> {
-        let mut entries: Vec<Entry> = self.applied.iter().filter(|entry| entry.index > index).cloned().collect();
-        self.directory.run(|| refill(&mut entries, &self.reader))?.map_err(io_error)?;
+        let mut entries: Vec<Entry> = self
+            .applied
+            .iter()
+            .filter(|entry| entry.index > index)
+            .cloned()
+            .collect();
+        self.directory
+            .run(|| refill(&mut entries, &self.reader))?
+            .map_err(io_error)?;
         Ok(As(entries))
     }
 
@@ -187,15 +215,30 @@ impl PyNode {
 
     // Turns
 
-    fn end_turn<'py>(&mut self, py: Python<'py>, now_ns: u64, wall_ms: u64) -> PyResult<Vec<Call<'py>>> {
+    fn end_turn<'py>(
+        &mut self,
+        py: Python<'py>,
+        now_ns: u64,
+        wall_ms: u64,
+    ) -> PyResult<Vec<Call<'py>>> {
         self.wall_ms.set(wall_ms);
-        self.interpret(py, |node, interpreter, io| interpreter.carry_out(node.end_turn(now_ns), io))
+        self.interpret(py, |node, interpreter, io| {
+            interpreter.carry_out(node.end_turn(now_ns), io)
+        })
     }
 
-    fn apply<'py>(&mut self, py: Python<'py>, now_ns: u64) -> PyResult<(Option<u64>, Vec<Call<'py>>)> {
+    fn apply<'py>(
+        &mut self,
+        py: Python<'py>,
+        now_ns: u64,
+    ) -> PyResult<(Option<u64>, Vec<Call<'py>>)> {
         let (mut due_ns, mut entries) = (NEVER, Vec::new());
         let calls = self.interpret(py, |node, interpreter, io| {
-            entries = node.raft().log.slice(node.replica().index + 1, node.raft().applied).to_vec();
+            entries = node
+                .raft()
+                .log
+                .slice(node.replica().index + 1, node.raft().applied)
+                .to_vec();
             let effects;
             (due_ns, effects) = node.apply(now_ns);
             entries.retain(|entry| entry.index <= node.replica().index);
@@ -220,7 +263,9 @@ impl PyNode {
     }
 
     fn read_entries(&self, first: u64, last: u64, limit_bytes: usize) -> PyResult<()> {
-        let result = self.directory.run(|| self.reader.read_entries(first, last, limit_bytes))?;
+        let result = self
+            .directory
+            .run(|| self.reader.read_entries(first, last, limit_bytes))?;
         self.run(|node| node.entries_read(first, result.map_err(|error| explain(&error))))
     }
 
@@ -228,7 +273,13 @@ impl PyNode {
         self.node.borrow_mut().request_snapshot();
     }
 
-    fn snapshot_made(&self, index: u64, checksum: &Object, file: &[u8], _now_ns: u64) -> PyResult<()> {
+    fn snapshot_made(
+        &self,
+        index: u64,
+        checksum: &Object,
+        file: &[u8],
+        _now_ns: u64,
+    ) -> PyResult<()> {
         let checksum = checksum.extract()?;
         self.run(|node| _ = node.snapshot_made(index, Some((file.into(), checksum))))
     }
@@ -242,11 +293,14 @@ impl PyNode {
     }
 
     fn snapshot_stored(&mut self, snapshot: As<Snapshot>, now_ns: u64) {
-        self.interpreter.snapshot_written(&mut self.node.borrow_mut(), &snapshot.0, true, now_ns);
+        self.interpreter
+            .snapshot_written(&mut self.node.borrow_mut(), &snapshot.0, true, now_ns);
     }
 
     fn file_of(&self, snapshot: As<Snapshot>) -> Option<Vec<u8>> {
-        self.interpreter.file_of(&snapshot.0).map(|file| file.to_vec())
+        self.interpreter
+            .file_of(&snapshot.0)
+            .map(|file| file.to_vec())
     }
 
     // Peers
@@ -307,16 +361,23 @@ impl PyNode {
     // Clients
 
     fn open(&self, peer: String, entropy: &[u8], now_ns: u64) -> PyResult<u64> {
-        let entropy = entropy.get(..size_of::<Entropy>()).and_then(|bytes| bytes.try_into().ok());
-        let entropy = entropy.ok_or_else(|| PyValueError::new_err("a connection needs more random bytes"))?;
+        let entropy = entropy
+            .get(..size_of::<Entropy>())
+            .and_then(|bytes| bytes.try_into().ok());
+        let entropy =
+            entropy.ok_or_else(|| PyValueError::new_err("a connection needs more random bytes"))?;
         self.run(|node| {
-            let handle = node.serving.open(Socket::default(), peer, "tcp", entropy, now_ns);
+            let handle = node
+                .serving
+                .open(Socket::default(), peer, "tcp", entropy, now_ns);
             node.serving.connections[handle].number
         })
     }
 
     fn is_paused(&self, number: u64) -> PyResult<bool> {
-        self.on_connection(number, |node, handle| node.serving.connections[handle].state == State::Paused)
+        self.on_connection(number, |node, handle| {
+            node.serving.connections[handle].state == State::Paused
+        })
     }
 
     fn part_bytes(&self, number: u64) -> PyResult<usize> {

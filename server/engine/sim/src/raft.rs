@@ -107,14 +107,32 @@ impl PyRaft {
         timing: As<Timing>,
         windows: As<Windows>,
     ) -> PyResult<Self> {
-        let raft = guarded(|| Raft::new(node_id, restored.0, entropy_of(entropy), now_ns, timing.0, windows.0))?;
+        let raft = guarded(|| {
+            Raft::new(
+                node_id,
+                restored.0,
+                entropy_of(entropy),
+                now_ns,
+                timing.0,
+                windows.0,
+            )
+        })?;
         raft.map(PyRaft).map_err(PyValueError::new_err)
     }
 
     fn state<'py>(&self, py: Python<'py>) -> PyResult<Tuple<'py>> {
         guarded(|| {
-            let peers = self.0.peers().iter().map(|peer| Ok((peer.node_id, peer_state(py, peer)?)));
-            (raft_state(py, &self.0)?, peers.collect::<PyResult<Vec<_>>>()?, self.0.wake_ns()).into_pyobject(py)
+            let peers = self
+                .0
+                .peers()
+                .iter()
+                .map(|peer| Ok((peer.node_id, peer_state(py, peer)?)));
+            (
+                raft_state(py, &self.0)?,
+                peers.collect::<PyResult<Vec<_>>>()?,
+                self.0.wake_ns(),
+            )
+                .into_pyobject(py)
         })?
     }
 

@@ -27,7 +27,12 @@ pub struct Recorder<'a, 'py> {
 
 impl<'a, 'py> Recorder<'a, 'py> {
     pub fn new(py: Python<'py>, reader: &'a Reader) -> Self {
-        Recorder { py, reader, calls: Vec::new(), refilled: 0 }
+        Recorder {
+            py,
+            reader,
+            calls: Vec::new(),
+            refilled: 0,
+        }
     }
 
     pub fn into_calls(self) -> PyResult<Vec<Call<'py>>> {
@@ -39,7 +44,11 @@ impl<'a, 'py> Recorder<'a, 'py> {
         name: &'static str,
         arguments: impl IntoPyObject<'py, Output = Bound<'py, PyTuple>, Error = PyErr>,
     ) {
-        self.calls.push(arguments.into_pyobject(self.py).map(|arguments| (name, arguments)));
+        self.calls.push(
+            arguments
+                .into_pyobject(self.py)
+                .map(|arguments| (name, arguments)),
+        );
     }
 }
 
@@ -65,7 +74,14 @@ impl NodeIo for Recorder<'_, '_> {
         self.record("save", (As(save), install.as_deref()));
     }
 
-    fn store_snapshot(&mut self, Compacted { snapshot, file, base_index }: Compacted) {
+    fn store_snapshot(
+        &mut self,
+        Compacted {
+            snapshot,
+            file,
+            base_index,
+        }: Compacted,
+    ) {
         self.record("store_snapshot", (As(snapshot), &*file, base_index));
     }
 

@@ -24,13 +24,28 @@ use crate::values::{class, As, Object};
 /// Read the evicted payloads of consecutive entries, and return how many there were.
 pub fn refill(entries: &mut [Entry], reader: &Reader) -> io::Result<usize> {
     let is_evicted = |entry: &Entry| entry.payload.cached().is_none();
-    let (Some(first), Some(last)) = (entries.iter().position(is_evicted), entries.iter().rposition(is_evicted)) else {
+    let (Some(first), Some(last)) = (
+        entries.iter().position(is_evicted),
+        entries.iter().rposition(is_evicted),
+    ) else {
         return Ok(0);
     };
     let stored = reader.read_entries(entries[first].index, entries[last].index, usize::MAX)?;
     for (entry, stored) in entries[first..].iter_mut().zip(stored) {
-        let head = |entry: &Entry| (entry.index, entry.term, entry.kind, entry.stamp, entry.size());
-        assert_eq!(head(entry), head(&stored), "the disk has another entry than the log");
+        let head = |entry: &Entry| {
+            (
+                entry.index,
+                entry.term,
+                entry.kind,
+                entry.stamp,
+                entry.size(),
+            )
+        };
+        assert_eq!(
+            head(entry),
+            head(&stored),
+            "the disk has another entry than the log"
+        );
         *entry = stored;
     }
     Ok(last + 1 - first)
@@ -45,16 +60,23 @@ pub struct PyStore {
 
 impl PyStore {
     fn run<T>(&mut self, call: impl FnOnce(&mut Store) -> io::Result<T>) -> PyResult<T> {
-        self.directory.run(|| call(&mut self.opened.store))?.map_err(io_error)
+        self.directory
+            .run(|| call(&mut self.opened.store))?
+            .map_err(io_error)
     }
 }
 
 #[pymethods]
 impl PyStore {
     #[staticmethod]
-    fn open<'py>(directory: &Object<'py>, entropy: &Object, sizes: As<Sizes>) -> PyResult<Object<'py>> {
+    fn open<'py>(
+        directory: &Object<'py>,
+        entropy: &Object,
+        sizes: As<Sizes>,
+    ) -> PyResult<Object<'py>> {
         let (py, directory) = (directory.py(), PyDirectory::new(directory)?);
-        let opened = directory.run(|| Store::open(directory.clone(), &mut *entropy_of(entropy), sizes.0))?;
+        let opened =
+            directory.run(|| Store::open(directory.clone(), &mut *entropy_of(entropy), sizes.0))?;
         let opened = open_result(py, opened)?;
         let (mut restored, file) = (opened.restored.clone(), opened.snapshot_file.clone());
         let mut store = PyStore { opened, directory };
@@ -94,7 +116,8 @@ impl PyStore {
     }
 
     fn stage_snapshot(&mut self, snapshot: As<Snapshot>, file: &[u8]) -> PyResult<As<Mark>> {
-        self.run(|store| stage_snapshot(&**store.directory(), snapshot.0, file)).map(As)
+        self.run(|store| stage_snapshot(&**store.directory(), snapshot.0, file))
+            .map(As)
     }
 
     fn mark_snapshot(&mut self, mark: As<Mark>) -> PyResult<()> {
@@ -108,10 +131,12 @@ impl PyStore {
 
     fn read_snapshot(&self, py: Python<'_>, index: u64) -> PyResult<Option<Vec<u8>>> {
         let bad = class!(py, "storage.store", BadSnapshot);
-        self.directory.run(|| self.opened.store.reader().read_snapshot(index))?.map_err(|error| match error {
-            SnapshotError::Bad(text) => PyErr::from_type(bad.clone(), text),
-            SnapshotError::Io(error) => io_error(error),
-        })
+        self.directory
+            .run(|| self.opened.store.reader().read_snapshot(index))?
+            .map_err(|error| match error {
+                SnapshotError::Bad(text) => PyErr::from_type(bad.clone(), text),
+                SnapshotError::Io(error) => io_error(error),
+            })
     }
 
     fn drop_below(&mut self, index: u64) -> PyResult<()> {
@@ -127,16 +152,23 @@ impl PyStore {
     }
 
     fn read_entries(&mut self, first: u64, last: u64) -> PyResult<As<Vec<Entry>>> {
-        self.run(|store| store.reader().read_entries(first, last, usize::MAX)).map(As)
+        self.run(|store| store.reader().read_entries(first, last, usize::MAX))
+            .map(As)
     }
 
     fn make_snapshot(&self, index: u64) -> PyResult<(Vec<u8>, Vec<u8>)> {
-        let made = self.directory.run(|| snapshot_file::make(self.opened.store.reader(), index))?;
-        made.map(|(file, checksum)| (file, checksum.into())).map_err(PyValueError::new_err)
+        let made = self
+            .directory
+            .run(|| snapshot_file::make(self.opened.store.reader(), index))?;
+        made.map(|(file, checksum)| (file, checksum.into()))
+            .map_err(PyValueError::new_err)
     }
 
     fn stored_succession(&mut self) -> PyResult<As<Succession>> {
-        let found = self.directory.run(|| stored_succession(&mut self.opened))?.map_err(io_error)?;
+        let found = self
+            .directory
+            .run(|| stored_succession(&mut self.opened))?
+            .map_err(io_error)?;
         found.map(As).map_err(PyValueError::new_err)
     }
 }
@@ -144,7 +176,10 @@ impl PyStore {
 #[pyfunction]
 pub fn refuse_if_stopped(directory: &Object) -> PyResult<()> {
     let (py, directory) = (directory.py(), PyDirectory::new(directory)?);
-    open_result(py, directory.run(|| stop_files::refuse_if_stopped(&*directory))?)
+    open_result(
+        py,
+        directory.run(|| stop_files::refuse_if_stopped(&*directory))?,
+    )
 }
 
 #[pyfunction]
@@ -152,11 +187,15 @@ pub fn write_stop_file(directory: &Object, name: &str) -> PyResult<()> {
     let file = StopFile::ALL.into_iter().find(|file| file.name() == name);
     let file = file.ok_or_else(|| PyValueError::new_err(format!("{name} is not a stop file")))?;
     let directory = PyDirectory::new(directory)?;
-    directory.run(|| stop_files::write_stop_file(&*directory, file))?.map_err(io_error)
+    directory
+        .run(|| stop_files::write_stop_file(&*directory, file))?
+        .map_err(io_error)
 }
 
 #[pyfunction]
 pub fn write_replaced(directory: &Object, succession: As<Succession>) -> PyResult<()> {
     let directory = PyDirectory::new(directory)?;
-    directory.run(|| replaced::write_replaced(&*directory, &succession.0))?.map_err(io_error)
+    directory
+        .run(|| replaced::write_replaced(&*directory, &succession.0))?
+        .map_err(io_error)
 }

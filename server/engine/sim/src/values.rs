@@ -53,15 +53,22 @@ impl<'py, T: ToPython> IntoPyObject<'py> for As<T> {
 /// Return a class from a module of `ticketing_server`.
 macro_rules! class {
     ($py:expr, $module:literal, $name:ident) => {{
-        static CLASS: pyo3::sync::PyOnceLock<Py<pyo3::types::PyType>> = pyo3::sync::PyOnceLock::new();
-        CLASS.import($py, concat!("ticketing_server.", $module), stringify!($name))?
+        static CLASS: pyo3::sync::PyOnceLock<Py<pyo3::types::PyType>> =
+            pyo3::sync::PyOnceLock::new();
+        CLASS.import(
+            $py,
+            concat!("ticketing_server.", $module),
+            stringify!($name),
+        )?
     }};
 }
 
 /// Convert an attribute of a Python object.
 macro_rules! field {
     ($object:expr, $name:ident) => {
-        $crate::values::FromPython::from_python(&$object.getattr(pyo3::intern!($object.py(), stringify!($name)))?)?
+        $crate::values::FromPython::from_python(
+            &$object.getattr(pyo3::intern!($object.py(), stringify!($name)))?,
+        )?
     };
 }
 
@@ -84,7 +91,20 @@ macro_rules! plain {
     )*};
 }
 
-plain!(bool, u8, u16, u32, u64, i64, usize, String, (u8, u8), Member, Vec<u8>, [u8; CLUSTER_ID_BYTES]);
+plain!(
+    bool,
+    u8,
+    u16,
+    u32,
+    u64,
+    i64,
+    usize,
+    String,
+    (u8, u8),
+    Member,
+    Vec<u8>,
+    [u8; CLUSTER_ID_BYTES]
+);
 
 /// Convert vectors to this Python type, and from anything iterable.
 macro_rules! sequence {
@@ -197,19 +217,24 @@ impl ToPython for str {
 
 impl<T: ToPython> ToPython for Option<T> {
     fn to_python<'py>(&self, py: Python<'py>) -> PyResult<Object<'py>> {
-        self.as_ref().map_or_else(|| Ok(py.None().into_bound(py)), |value| value.to_python(py))
+        self.as_ref()
+            .map_or_else(|| Ok(py.None().into_bound(py)), |value| value.to_python(py))
     }
 }
 
 impl<T: FromPython> FromPython for Option<T> {
     fn from_python(object: &Object) -> PyResult<Self> {
-        (!object.is_none()).then(|| T::from_python(object)).transpose()
+        (!object.is_none())
+            .then(|| T::from_python(object))
+            .transpose()
     }
 }
 
 impl ToPython for Payload {
     fn to_python<'py>(&self, py: Python<'py>) -> PyResult<Object<'py>> {
-        let bytes = self.cached().ok_or_else(|| PyValueError::new_err("an evicted payload was not read"))?;
+        let bytes = self
+            .cached()
+            .ok_or_else(|| PyValueError::new_err("an evicted payload was not read"))?;
         Ok(PyBytes::new(py, bytes).into_any())
     }
 }
@@ -225,9 +250,26 @@ impl FromPython for Payload {
 
 impl ToPython for SnapshotPolicy {
     fn to_python<'py>(&self, py: Python<'py>) -> PyResult<Object<'py>> {
-        let SnapshotPolicy { entries, bytes, files, copy_cost, trailing, trailing_bytes, log_bytes, .. } = *self;
+        let SnapshotPolicy {
+            entries,
+            bytes,
+            files,
+            copy_cost,
+            trailing,
+            trailing_bytes,
+            log_bytes,
+            ..
+        } = *self;
         let copy_cost = copy_cost.map_or(-1, |cost| cost as i64);
-        let fields = (entries, bytes, files, copy_cost, trailing, trailing_bytes, log_bytes);
+        let fields = (
+            entries,
+            bytes,
+            files,
+            copy_cost,
+            trailing,
+            trailing_bytes,
+            log_bytes,
+        );
         class!(py, "cluster.values", SnapshotPolicy).call1(fields)
     }
 }
@@ -271,7 +313,10 @@ impl FromPython for Vec<Secret> {
     fn from_python(object: &Object) -> PyResult<Self> {
         let secret_of = |named: Object| {
             let (name, value): (String, Vec<u8>) = (field!(named, name), field!(named, value));
-            Ok(Secret { prefix: field!(named, prefix), ..Secret::new(&name, &value).map_err(PyValueError::new_err)? })
+            Ok(Secret {
+                prefix: field!(named, prefix),
+                ..Secret::new(&name, &value).map_err(PyValueError::new_err)?
+            })
         };
         object.try_iter()?.map(|named| secret_of(named?)).collect()
     }

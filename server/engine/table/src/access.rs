@@ -33,13 +33,24 @@ impl Table {
     /// Whether a set has a key outside the prefix. `forbids` has checked the key that was named.
     #[inline(always)]
     pub(crate) fn is_outside(&self, link: u32, keys: &Names) -> bool {
-        let Names::Several(cells) = keys else { return false };
+        let Names::Several(cells) = keys else {
+            return false;
+        };
         let prefix = self.links[link].prefix();
-        !prefix.is_empty() && !cells.iter().all(|&cell| self.keys.bytes(cell).starts_with(prefix))
+        !prefix.is_empty()
+            && !cells
+                .iter()
+                .all(|&cell| self.keys.bytes(cell).starts_with(prefix))
     }
 
     #[cold]
-    pub(crate) fn forbid<'a>(&mut self, link: u32, op: Op, request_id: u64, keys: impl IntoIterator<Item = &'a [u8]>) {
+    pub(crate) fn forbid<'a>(
+        &mut self,
+        link: u32,
+        op: Op,
+        request_id: u64,
+        keys: impl IntoIterator<Item = &'a [u8]>,
+    ) {
         let mut text = String::from("this secret may use only keys that begin with ");
         for &byte in self.links[link].prefix() {
             match byte {
@@ -48,10 +59,16 @@ impl Table {
             }
         }
         text.truncate(ERROR_TEXT_BYTES_MAX);
-        wire::error(&mut self.links[link].out, ERROR_FORBIDDEN, &text, request_id);
+        wire::error(
+            &mut self.links[link].out,
+            ERROR_FORBIDDEN,
+            &text,
+            request_id,
+        );
         self.counts.count(op, Answer::Error);
         self.counts.forbidden += 1;
         let client = self.links[link].client;
-        self.counts.tell(|| Event::Forbidden(keys.into_iter().map(Vec::from).collect(), client));
+        self.counts
+            .tell(|| Event::Forbidden(keys.into_iter().map(Vec::from).collect(), client));
     }
 }

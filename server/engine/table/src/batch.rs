@@ -55,7 +55,12 @@ impl Batch {
     /// Parse a log entry's payload. `is_known` reports whether a connection exists. Requests from
     /// unknown connections are skipped, unless the same payload opens the connection.
     /// `may_share` says whether the table has reached `SHARING_VERSION`.
-    pub fn read(&mut self, payload: &[u8], may_share: bool, is_known: impl Fn(u64) -> bool) -> Result<(), String> {
+    pub fn read(
+        &mut self,
+        payload: &[u8],
+        may_share: bool,
+        is_known: impl Fn(u64) -> bool,
+    ) -> Result<(), String> {
         self.clear();
         self.data.extend_from_slice(payload);
         let (mut begun, mut ended) = (HashSet::new(), HashSet::new());
@@ -68,7 +73,9 @@ impl Batch {
             let length = wire::u32_at(payload, at + 9) as usize;
             at += RUN_BYTES;
             if payload.len() - at < length {
-                return Err(format!("a run of {length} bytes extends past the end of the entry"));
+                return Err(format!(
+                    "a run of {length} bytes extends past the end of the entry"
+                ));
             }
             if ended.contains(&number) {
                 return Err(format!("connection {number} continues after it has ended"));
@@ -92,7 +99,14 @@ impl Batch {
     /// `may_share` says whether the connection has protocol version 5.
     ///
     /// Return false if a frame is invalid. `rest` then begins with that frame.
-    pub fn feed(&mut self, number: u64, may_share: bool, data: &[u8], rest: &mut Vec<u8>, pongs: &mut Vec<u8>) -> bool {
+    pub fn feed(
+        &mut self,
+        number: u64,
+        may_share: bool,
+        data: &[u8],
+        rest: &mut Vec<u8>,
+        pongs: &mut Vec<u8>,
+    ) -> bool {
         let (mut at, begin) = (self.data.len(), self.commands.len());
         self.data.append(rest);
         self.data.extend_from_slice(data);
@@ -117,15 +131,36 @@ impl Batch {
             rest.extend(self.data.drain(at..));
         }
         if self.commands.len() > begin {
-            self.runs.push(Run { number, kind: FRAMES, begin, end: self.commands.len() });
+            self.runs.push(Run {
+                number,
+                kind: FRAMES,
+                begin,
+                end: self.commands.len(),
+            });
         }
         is_valid
     }
 
     /// Add a connection to a table in memory mode. An empty prefix allows all keys.
-    pub fn connect(&mut self, number: u64, client: u64, label: &[u8], prefix: &[u8]) -> Result<(), String> {
+    pub fn connect(
+        &mut self,
+        number: u64,
+        client: u64,
+        label: &[u8],
+        prefix: &[u8],
+    ) -> Result<(), String> {
         let lengths = [label.len() as u8, prefix.len() as u8];
-        self.push(number, CONNECT, &[&client.to_be_bytes(), &[0, lengths[0]], label, &lengths[1..], prefix])
+        self.push(
+            number,
+            CONNECT,
+            &[
+                &client.to_be_bytes(),
+                &[0, lengths[0]],
+                label,
+                &lengths[1..],
+                prefix,
+            ],
+        )
     }
 
     /// Add a `Run` whose body is these parts, for a table of the latest version.
@@ -138,7 +173,14 @@ impl Batch {
     }
 
     /// Parse one connection's commands from `data[at..end]`, and add them as a `Run`.
-    pub fn add(&mut self, number: u64, kind: u8, at: usize, end: usize, may_share: bool) -> Result<(), String> {
+    pub fn add(
+        &mut self,
+        number: u64,
+        kind: u8,
+        at: usize,
+        end: usize,
+        may_share: bool,
+    ) -> Result<(), String> {
         let begin = self.commands.len();
         let body = &self.data[at..end];
         let is_valid = match kind {
@@ -146,8 +188,13 @@ impl Batch {
             COMMANDS => wire::read_version_3(&self.data, at, end, &mut self.commands),
             CONNECT if body.len() >= CONNECT_BYTES => {
                 let (client, tail) = (wire::u64_at(body, 0), (at as u32 + 8, end as u32));
-                self.commands.push(Command { operand: client, tail, ..Command::bare(wire::CONNECT) });
-                body.len() == CONNECT_BYTES || (may_share && label_and_prefix(&body[CONNECT_BYTES..]).is_some())
+                self.commands.push(Command {
+                    operand: client,
+                    tail,
+                    ..Command::bare(wire::CONNECT)
+                });
+                body.len() == CONNECT_BYTES
+                    || (may_share && label_and_prefix(&body[CONNECT_BYTES..]).is_some())
             }
             DETACH => {
                 self.commands.push(Command::bare(wire::DISCONNECT));
@@ -167,7 +214,12 @@ impl Batch {
         if !is_valid {
             return Err(format!("a run of kind {kind} can't be read"));
         }
-        self.runs.push(Run { number, kind, begin, end: self.commands.len() });
+        self.runs.push(Run {
+            number,
+            kind,
+            begin,
+            end: self.commands.len(),
+        });
         Ok(())
     }
 }

@@ -24,7 +24,11 @@ struct Named<'a> {
 impl<'a> Named<'a> {
     #[inline(always)]
     fn one(key: &'a [u8], cell: u32) -> Self {
-        let mut named = Named { keys: [b""; SET_KEYS_MAX], cells: [NONE; SET_KEYS_MAX], count: 1 };
+        let mut named = Named {
+            keys: [b""; SET_KEYS_MAX],
+            cells: [NONE; SET_KEYS_MAX],
+            count: 1,
+        };
         (named.keys[0], named.cells[0]) = (key, cell);
         named
     }
@@ -89,8 +93,15 @@ impl Table {
                 }
                 begun.insert(run.number, self.links.add(link));
             }
-            let found = if begun.is_empty() { None } else { begun.get(&run.number) };
-            let link = found.or_else(|| self.connections.get(&run.number)).copied().unwrap_or(NONE);
+            let found = if begun.is_empty() {
+                None
+            } else {
+                begun.get(&run.number)
+            };
+            let link = found
+                .or_else(|| self.connections.get(&run.number))
+                .copied()
+                .unwrap_or(NONE);
             if link != NONE {
                 self.touch(link);
             }
@@ -104,8 +115,14 @@ impl Table {
         let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
         let may_be_plain = link != NONE && !self.is_behind;
         while !commands.is_empty() {
-            let (done, cell) = if may_be_plain { self.execute_plain(link, commands, data, now) } else { (0, None) };
-            let [command, rest @ ..] = &commands[done..] else { return };
+            let (done, cell) = if may_be_plain {
+                self.execute_plain(link, commands, data, now)
+            } else {
+                (0, None)
+            };
+            let [command, rest @ ..] = &commands[done..] else {
+                return;
+            };
             let goes_on = match cell {
                 Some(cell) if command.op == wire::ACQUIRE => {
                     self.acquire_one(link, command, command.tail(data), cell, now)
@@ -114,7 +131,10 @@ impl Table {
                     self.release(link, command.request_id, command.operand, cell, now);
                     true
                 }
-                None => (is_restricted && self.forbids(link, command, data)) || self.execute(link, command, data, now),
+                None => {
+                    (is_restricted && self.forbids(link, command, data))
+                        || self.execute(link, command, data, now)
+                }
             };
             commands = if goes_on { rest } else { &[] };
         }
@@ -124,13 +144,20 @@ impl Table {
     /// skipped.
     #[inline(never)]
     fn execute(&mut self, link: u32, command: &Command, data: &[u8], now: u64) -> bool {
-        let Command { op, request_id, operand, .. } = *command;
+        let Command {
+            op,
+            request_id,
+            operand,
+            ..
+        } = *command;
         let tail = command.tail(data);
         if self.is_behind {
             self.end_overdue_for(link, command, data, now);
         }
         match op {
-            wire::ACQUIRE => return self.acquire_one(link, command, tail, self.keys.find(tail), now),
+            wire::ACQUIRE => {
+                return self.acquire_one(link, command, tail, self.keys.find(tail), now)
+            }
             wire::ACQUIRE_SET => {
                 let named = self.named(tail);
                 return self.acquire(link, request_id, operand, &named, 1, now);
@@ -138,7 +165,14 @@ impl Table {
             wire::ACQUIRE_LIMITED => {
                 let key = &tail[LIMIT_BYTES..];
                 let named = Named::one(key, self.keys.find(key));
-                return self.acquire(link, request_id, operand, &named, wire::u16_at(tail, 0), now);
+                return self.acquire(
+                    link,
+                    request_id,
+                    operand,
+                    &named,
+                    wire::u16_at(tail, 0),
+                    now,
+                );
             }
             wire::INSPECT => self.inspect(link, request_id, tail, now),
             wire::RELEASE => self.release(link, request_id, operand, self.keys.find(tail), now),
@@ -158,7 +192,9 @@ impl Table {
     /// Call `end_overdue`, after removing a command's own shared ticket if it has expired.
     #[cold]
     fn end_overdue_for(&mut self, link: u32, command: &Command, data: &[u8], now: u64) {
-        let Some(cell) = command.keys(data).next().map(|key| self.keys.find(key)) else { return };
+        let Some(cell) = command.keys(data).next().map(|key| self.keys.find(key)) else {
+            return;
+        };
         let own = match command.op {
             wire::ACQUIRE | wire::ACQUIRE_SET | wire::ACQUIRE_LIMITED => {
                 self.owned(cell, self.links[link].client, command.request_id)
@@ -176,7 +212,11 @@ impl Table {
     // Keys
 
     fn named<'a>(&self, tail: &'a [u8]) -> Named<'a> {
-        let mut named = Named { keys: [b""; SET_KEYS_MAX], cells: [NONE; SET_KEYS_MAX], count: 0 };
+        let mut named = Named {
+            keys: [b""; SET_KEYS_MAX],
+            cells: [NONE; SET_KEYS_MAX],
+            count: 0,
+        };
         for key in wire::keys(tail) {
             named.keys[named.count] = key;
             named.cells[named.count] = self.keys.find(key);
@@ -199,13 +239,39 @@ impl Table {
     // Acquire
 
     #[inline(never)]
-    fn acquire_one(&mut self, link: u32, command: &Command, key: &[u8], cell: u32, now: u64) -> bool {
-        self.acquire(link, command.request_id, command.operand, &Named::one(key, cell), 1, now)
+    fn acquire_one(
+        &mut self,
+        link: u32,
+        command: &Command,
+        key: &[u8],
+        cell: u32,
+        now: u64,
+    ) -> bool {
+        self.acquire(
+            link,
+            command.request_id,
+            command.operand,
+            &Named::one(key, cell),
+            1,
+            now,
+        )
     }
 
     #[inline(always)]
-    fn acquire(&mut self, link: u32, request_id: u64, operand: u64, named: &Named, limit: u16, now: u64) -> bool {
-        let op = if limit > 1 { Op::AcquireLimited } else { named.op(Op::Acquire, Op::AcquireSet) };
+    fn acquire(
+        &mut self,
+        link: u32,
+        request_id: u64,
+        operand: u64,
+        named: &Named,
+        limit: u16,
+        now: u64,
+    ) -> bool {
+        let op = if limit > 1 {
+            Op::AcquireLimited
+        } else {
+            named.op(Op::Acquire, Op::AcquireSet)
+        };
         let (wait_ms, lease_ms) = ((operand >> 32) as u32, operand as u32);
         if lease_ms == 0 || lease_ms > LEASE_MS_MAX {
             return self.refuse_lease(link, op, request_id, lease_ms);
@@ -214,8 +280,16 @@ impl Table {
         let held = self.owned(named.cells[0], client, request_id);
         if held != NONE && self.tickets[held].keys.cells() == named.cells() {
             self.tickets.change(held, &self.keys).began_ns = now;
-            self.set_lease_end(held, self.lease_end(held).max(now + u64::from(lease_ms) * MS));
-            wire::granted(&mut self.links[link].out, request_id, self.tickets[held].token, 0);
+            self.set_lease_end(
+                held,
+                self.lease_end(held).max(now + u64::from(lease_ms) * MS),
+            );
+            wire::granted(
+                &mut self.links[link].out,
+                request_id,
+                self.tickets[held].token,
+                0,
+            );
             self.counts.count(op, Answer::Granted);
             return true;
         }
@@ -231,8 +305,10 @@ impl Table {
         if u64::from(lease_ms) > self.limits.max_lease_ms() {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
-        let is_free = self.grace_until.is_none() && named.cells().iter().all(|&cell| self.is_free(cell, limit));
-        if (is_free || limit > 1) && (self.held_keys + named.count) as u64 > self.limits.held_keys() {
+        let is_free = self.grace_until.is_none()
+            && named.cells().iter().all(|&cell| self.is_free(cell, limit));
+        if (is_free || limit > 1) && (self.held_keys + named.count) as u64 > self.limits.held_keys()
+        {
             self.overloaded(link, op, request_id, "held_keys", self.limits.held_keys());
         } else if is_free {
             let keys = self.names(named, limit);
@@ -290,7 +366,8 @@ impl Table {
         if named.cells().iter().any(is_full) {
             return Some(("waiters_per_key", limit));
         }
-        (same_id >= WAITERS_PER_REQUEST_ID).then_some(("waiters_per_request_id", WAITERS_PER_REQUEST_ID as u64))
+        (same_id >= WAITERS_PER_REQUEST_ID)
+            .then_some(("waiters_per_request_id", WAITERS_PER_REQUEST_ID as u64))
     }
 
     // Release, extend and cancel
@@ -299,12 +376,24 @@ impl Table {
     fn release(&mut self, link: u32, request_id: u64, token: u64, cell: u32, now: u64) {
         let ticket = self.held(cell, token);
         if ticket == NONE {
-            self.answer(link, wire::NOT_HELD, request_id, Op::Release, Answer::NotHeld);
+            self.answer(
+                link,
+                wire::NOT_HELD,
+                request_id,
+                Op::Release,
+                Answer::NotHeld,
+            );
         } else if self.is_outside(link, &self.tickets[ticket].keys) {
             let key = self.keys.bytes(cell).to_vec();
             self.forbid(link, Op::Release, request_id, [&key[..]]);
         } else {
-            self.answer(link, wire::RELEASED, request_id, Op::Release, Answer::Released);
+            self.answer(
+                link,
+                wire::RELEASED,
+                request_id,
+                Op::Release,
+                Answer::Released,
+            );
             self.end_by(link, ticket, now, Vec::new());
         }
     }
@@ -315,7 +404,11 @@ impl Table {
         if ticket != NONE && self.tickets[ticket].keys.cells() == named.cells() {
             self.answer(link, wire::RELEASED, request_id, op, Answer::Released);
             self.end_by(link, ticket, now, Vec::new());
-        } else if named.cells().iter().any(|&cell| self.held(cell, token) != NONE) {
+        } else if named
+            .cells()
+            .iter()
+            .any(|&cell| self.held(cell, token) != NONE)
+        {
             self.answer(link, wire::OTHER_KEYS, request_id, op, Answer::Error);
         } else {
             self.answer(link, wire::NOT_HELD, request_id, op, Answer::NotHeld);
@@ -329,10 +422,17 @@ impl Table {
         }
         let ticket = self.held(self.keys.find(&tail[LEASE_BYTES..]), token);
         if ticket == NONE {
-            self.answer(link, wire::NOT_HELD, request_id, Op::Extend, Answer::NotHeld);
+            self.answer(
+                link,
+                wire::NOT_HELD,
+                request_id,
+                Op::Extend,
+                Answer::NotHeld,
+            );
             if self.grace_until.is_none() && token < self.oldest_token {
                 let client = self.links[link].client;
-                self.counts.tell(|| Event::OldToken(tail[LEASE_BYTES..].to_vec(), token, client));
+                self.counts
+                    .tell(|| Event::OldToken(tail[LEASE_BYTES..].to_vec(), token, client));
             }
             return true;
         }
@@ -344,7 +444,12 @@ impl Table {
         self.set_lease_end(ticket, end_ns);
         self.tickets.change(ticket, &self.keys).client = self.links[link].client;
         let left_ms = u32::try_from((end_ns - now) / MS).unwrap_or(u32::MAX);
-        wire::reply(&mut self.links[link].out, wire::EXTENDED, request_id, &left_ms.to_be_bytes());
+        wire::reply(
+            &mut self.links[link].out,
+            wire::EXTENDED,
+            request_id,
+            &left_ms.to_be_bytes(),
+        );
         self.counts.count(Op::Extend, Answer::Extended);
         true
     }
@@ -352,13 +457,27 @@ impl Table {
     fn cancel(&mut self, link: u32, request_id: u64, acquire_id: u64, key: &[u8], now: u64) {
         let (cell, client) = (self.keys.find(key), self.links[link].client);
         let is_named = |&waiter: &u32| self.waiters[waiter].keys.cells().contains(&cell);
-        let waiters: Vec<u32> = self.waiters_of(client, acquire_id).filter(is_named).collect();
+        let waiters: Vec<u32> = self
+            .waiters_of(client, acquire_id)
+            .filter(is_named)
+            .collect();
         let ticket = self.owned(cell, client, acquire_id);
         let held = self.tickets.get(ticket).map(|it| &it.keys);
-        if waiters.iter().map(|&it| &self.waiters[it].keys).chain(held).any(|keys| self.is_outside(link, keys)) {
+        if waiters
+            .iter()
+            .map(|&it| &self.waiters[it].keys)
+            .chain(held)
+            .any(|keys| self.is_outside(link, keys))
+        {
             return self.forbid(link, Op::Cancel, request_id, [key]);
         }
-        self.answer(link, wire::CANCELLED, request_id, Op::Cancel, Answer::Cancelled);
+        self.answer(
+            link,
+            wire::CANCELLED,
+            request_id,
+            Op::Cancel,
+            Answer::Cancelled,
+        );
         let mut freed = Vec::new();
         for waiter in waiters {
             let waiter = self.give_up(waiter, "cancelled", now);
@@ -419,8 +538,16 @@ impl Table {
     fn refuse_lease(&mut self, link: u32, op: Op, request_id: u64, lease_ms: u32) -> bool {
         self.counts.count(op, Answer::Error);
         if (1..=LEASE_MS_MAX).contains(&lease_ms) {
-            let text = format!("lease_ms must be 1 to {} (got {lease_ms})", self.limits.max_lease_ms());
-            wire::error(&mut self.links[link].out, ERROR_LEASE_TOO_LONG, &text, request_id);
+            let text = format!(
+                "lease_ms must be 1 to {} (got {lease_ms})",
+                self.limits.max_lease_ms()
+            );
+            wire::error(
+                &mut self.links[link].out,
+                ERROR_LEASE_TOO_LONG,
+                &text,
+                request_id,
+            );
             self.counts.leases_too_long += 1;
             return true;
         }

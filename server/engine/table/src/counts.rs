@@ -36,10 +36,27 @@ pub enum End {
     OtherClient,
 }
 
-pub const OPS: [&str; 8] =
-    ["acquire", "acquire_set", "release", "release_set", "extend", "cancel", "acquire_limited", "inspect"];
-pub const ANSWERS: [&str; 9] =
-    ["granted", "timed_out", "overloaded", "error", "released", "not_held", "extended", "cancelled", "holders"];
+pub const OPS: [&str; 8] = [
+    "acquire",
+    "acquire_set",
+    "release",
+    "release_set",
+    "extend",
+    "cancel",
+    "acquire_limited",
+    "inspect",
+];
+pub const ANSWERS: [&str; 9] = [
+    "granted",
+    "timed_out",
+    "overloaded",
+    "error",
+    "released",
+    "not_held",
+    "extended",
+    "cancelled",
+    "holders",
+];
 pub const ENDS: [&str; 4] = ["released", "lease_over", "operator", "other_client"];
 pub const WAITS: [&str; 3] = ["granted", "timed_out", "cancelled"];
 const MS: u64 = 1_000_000;
@@ -72,7 +89,10 @@ pub struct Histogram {
 
 impl Histogram {
     pub fn add(&mut self, value_ns: u64) {
-        self.counts[BOUNDS_NS.iter().take_while(|&&bound| bound < value_ns).count()] += 1;
+        self.counts[BOUNDS_NS
+            .iter()
+            .take_while(|&&bound| bound < value_ns)
+            .count()] += 1;
         self.sum_ns += u128::from(value_ns);
     }
 }

@@ -54,7 +54,13 @@ pub struct Deadlines {
 
 impl Deadlines {
     pub fn new() -> Self {
-        Deadlines { newest: Heap::new(), fresh: 0, older: VecDeque::new(), firsts: BinaryHeap::new(), floor_ns: 0 }
+        Deadlines {
+            newest: Heap::new(),
+            fresh: 0,
+            older: VecDeque::new(),
+            firsts: BinaryHeap::new(),
+            floor_ns: 0,
+        }
     }
 
     #[inline(always)]
@@ -65,18 +71,30 @@ impl Deadlines {
             self.list_firsts();
         }
         self.fresh += 1;
-        self.newest.push(Reverse(Entry { due_ns, order, item }));
+        self.newest.push(Reverse(Entry {
+            due_ns,
+            order,
+            item,
+        }));
     }
 
     #[cold]
     fn list_firsts(&mut self) {
         self.firsts.clear();
-        self.firsts.extend(self.older.iter().enumerate().filter_map(|(at, heap)| Some((*heap.peek()?, at))));
+        self.firsts.extend(
+            self.older
+                .iter()
+                .enumerate()
+                .filter_map(|(at, heap)| Some((*heap.peek()?, at))),
+        );
     }
 
     /// Return the first entry of all heaps, which may be stale.
     fn peek(&self) -> Option<Reverse<Entry>> {
-        self.newest.peek().copied().max(self.firsts.peek().map(|&(first, _)| first))
+        self.newest
+            .peek()
+            .copied()
+            .max(self.firsts.peek().map(|&(first, _)| first))
     }
 
     /// The memory of the heaps that no longer receive entries.
@@ -87,11 +105,16 @@ impl Deadlines {
     /// Return a lower bound on the earliest deadline. The value is exact unless the first entry is
     /// stale.
     pub fn earliest_ns(&self) -> u64 {
-        self.peek().map_or(NEVER, |Reverse(entry)| entry.due_ns.max(self.floor_ns))
+        self.peek()
+            .map_or(NEVER, |Reverse(entry)| entry.due_ns.max(self.floor_ns))
     }
 
     /// If the earliest deadline has passed, return that deadline and its item's index.
-    pub fn first_due(&mut self, now_ns: u64, is_valid: impl Fn(&Entry) -> bool) -> Option<(u64, u32)> {
+    pub fn first_due(
+        &mut self,
+        now_ns: u64,
+        is_valid: impl Fn(&Entry) -> bool,
+    ) -> Option<(u64, u32)> {
         let first = self.first(is_valid)?;
         let at_ns = first.due_ns.max(self.floor_ns);
         (at_ns <= now_ns).then_some((at_ns, first.item))
@@ -114,7 +137,8 @@ impl Deadlines {
                 skip_stale(&mut self.newest);
             } else if let Some((_, at)) = self.firsts.pop() {
                 skip_stale(&mut self.older[at]);
-                self.firsts.extend(self.older[at].peek().map(|&next| (next, at)));
+                self.firsts
+                    .extend(self.older[at].peek().map(|&next| (next, at)));
             }
         }
     }
@@ -133,7 +157,11 @@ impl Deadlines {
                 break;
             }
             let is_newest = self.older.is_empty();
-            let mut entries = self.older.pop_front().unwrap_or_else(|| take(&mut self.newest)).into_vec();
+            let mut entries = self
+                .older
+                .pop_front()
+                .unwrap_or_else(|| take(&mut self.newest))
+                .into_vec();
             self.list_firsts();
             entries.retain(|Reverse(entry)| is_valid(entry));
             // Duplicates arise if a client repeats a request within one batch.
@@ -143,12 +171,20 @@ impl Deadlines {
                 (self.newest, self.fresh) = (entries.into(), 0);
                 break;
             }
-            for Reverse(Entry { due_ns, order, item }) in entries {
+            for Reverse(Entry {
+                due_ns,
+                order,
+                item,
+            }) in entries
+            {
                 self.add(due_ns, order, item);
             }
         }
         // A small heap keeps its memory, so that steady traffic allocates nothing.
-        if valid < STALE_MIN && self.newest.len() < 4 * STALE_MIN && self.newest.capacity() > HEAP_ENTRIES / 2 {
+        if valid < STALE_MIN
+            && self.newest.len() < 4 * STALE_MIN
+            && self.newest.capacity() > HEAP_ENTRIES / 2
+        {
             self.newest.shrink_to_fit();
         }
     }
@@ -161,7 +197,13 @@ fn entries_of_many_heaps_come_out_in_order_while_the_heaps_are_tidied() {
     (0..COUNT).for_each(|order| deadlines.add(order * 7_919 % COUNT, order, 0));
     for next in (0..COUNT).step_by(3) {
         let is_valid = |entry: &Entry| entry.due_ns >= next && entry.due_ns % 3 == 0;
-        assert_eq!((deadlines.first_due(NEVER, is_valid), deadlines.earliest_ns()), (Some((next, 0)), next));
+        assert_eq!(
+            (
+                deadlines.first_due(NEVER, is_valid),
+                deadlines.earliest_ns()
+            ),
+            (Some((next, 0)), next)
+        );
         if next % 1_000 == 0 {
             deadlines.tidy((COUNT - next) as usize / 3, 0, is_valid);
         }

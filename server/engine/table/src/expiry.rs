@@ -31,13 +31,27 @@ enum Due {
 /// Build a predicate that checks whether an entry in `leases`, `waits` or `graces` is still valid.
 macro_rules! valid {
     ($table:ident, lease) => {
-        |&Entry { due_ns, order, item }| {
-            $table.tickets.get(item).is_some_and(|it| it.token == order && it.deadline_ns == due_ns)
+        |&Entry {
+             due_ns,
+             order,
+             item,
+         }| {
+            $table
+                .tickets
+                .get(item)
+                .is_some_and(|it| it.token == order && it.deadline_ns == due_ns)
         }
     };
     ($table:ident, $end:ident) => {
-        |&Entry { due_ns, order, item }| {
-            $table.waiters.get(item).is_some_and(|it| it.joined == order && it.$end == Some(due_ns))
+        |&Entry {
+             due_ns,
+             order,
+             item,
+         }| {
+            $table
+                .waiters
+                .get(item)
+                .is_some_and(|it| it.joined == order && it.$end == Some(due_ns))
         }
     };
 }
@@ -53,14 +67,23 @@ impl Table {
         if !self.is_configured {
             self.is_configured = true;
             if limits.restart_grace_ms() > 0 {
-                self.grace_until = Some(now.saturating_add(limits.restart_grace_ms().saturating_mul(MS)));
+                self.grace_until =
+                    Some(now.saturating_add(limits.restart_grace_ms().saturating_mul(MS)));
             }
         }
         self.limits = limits;
     }
 
     /// Begin a new term. Its number must be higher than the current term's.
-    pub fn begin_term(&mut self, term: u64, version: u8, limits: Limits, grace_ms: u64, token_floor: u64, now: u64) {
+    pub fn begin_term(
+        &mut self,
+        term: u64,
+        version: u8,
+        limits: Limits,
+        grace_ms: u64,
+        token_floor: u64,
+        now: u64,
+    ) {
         self.term = term;
         self.version = self.version.max(version);
         self.set_limits(limits, now);
@@ -94,8 +117,14 @@ impl Table {
         }
         let deadlines = [&self.leases, &self.waits, &self.graces].map(|kind| kind.earliest_ns());
         let earliest = deadlines.into_iter().min().unwrap_or(NEVER);
-        let detach_at = if self.holds_back { self.held_until } else { NEVER };
-        earliest.min(detach_at).min(self.grace_until.unwrap_or(NEVER))
+        let detach_at = if self.holds_back {
+            self.held_until
+        } else {
+            NEVER
+        };
+        earliest
+            .min(detach_at)
+            .min(self.grace_until.unwrap_or(NEVER))
     }
 
     /// Serve the pending keys, then expire deadlines until the work budget is used up.
@@ -103,8 +132,14 @@ impl Table {
         self.serve_pending(now);
         while self.work < WORK_PER_TURN && self.do_next(now) {}
         if self.next_lease(now).is_some()
-            || self.waits.first_due(now, valid!(self, wait_end_ns)).is_some()
-            || self.graces.first_due(now, valid!(self, grace_end_ns)).is_some()
+            || self
+                .waits
+                .first_due(now, valid!(self, wait_end_ns))
+                .is_some()
+            || self
+                .graces
+                .first_due(now, valid!(self, grace_end_ns))
+                .is_some()
         {
             self.serve_quiet_connections(now);
             self.serve_waiters(now);
@@ -115,9 +150,12 @@ impl Table {
     /// Prune stale entries from the deadline heaps.
     pub fn tidy_deadlines(&mut self) {
         let work = self.work + self.requests;
-        self.leases.tidy(self.tickets.len(), work, valid!(self, lease));
-        self.waits.tidy(self.timed_waiters, work, valid!(self, wait_end_ns));
-        self.graces.tidy(self.detached, work, valid!(self, grace_end_ns));
+        self.leases
+            .tidy(self.tickets.len(), work, valid!(self, lease));
+        self.waits
+            .tidy(self.timed_waiters, work, valid!(self, wait_end_ns));
+        self.graces
+            .tidy(self.detached, work, valid!(self, grace_end_ns));
     }
 
     fn next_lease(&mut self, now: u64) -> Option<(u64, u32)> {
@@ -133,7 +171,8 @@ impl Table {
             wait.map(|(at, waiter)| (at, Due::Wait(waiter))),
             grace.map(|(at, waiter)| (at, Due::Grace(waiter))),
             self.grace_until.map(|at| (at, Due::RestartGrace)),
-            self.holds_back.then_some((self.held_until, Due::FailoverGrace)),
+            self.holds_back
+                .then_some((self.held_until, Due::FailoverGrace)),
         ]
         .into_iter()
         .flatten()
@@ -196,9 +235,14 @@ impl Table {
 
     /// During a backlog, process the deadlines that affect connections with few waiters.
     fn serve_quiet_connections(&mut self, now: u64) {
-        let is_quiet = |&(_, link): &(u64, u32)| (1..=QUIET_WAITERS_MAX).contains(&self.links[link].waiters);
-        let mut links: Vec<_> =
-            self.connections.iter().map(|(&number, &link)| (number, link)).filter(is_quiet).collect();
+        let is_quiet =
+            |&(_, link): &(u64, u32)| (1..=QUIET_WAITERS_MAX).contains(&self.links[link].waiters);
+        let mut links: Vec<_> = self
+            .connections
+            .iter()
+            .map(|(&number, &link)| (number, link))
+            .filter(is_quiet)
+            .collect();
         links.sort_unstable();
         let first = (u128::from((now / MS).wrapping_mul(GOLDEN)) * links.len() as u128) >> 64;
         links.rotate_left(first as usize);
@@ -238,7 +282,10 @@ impl Table {
         }
         while self.look_below > 0 && self.work < work_max {
             let number = self.next_look;
-            if number != NONE && self.waiters[number].joined < self.look_below && self.expire_for(number, now) {
+            if number != NONE
+                && self.waiters[number].joined < self.look_below
+                && self.expire_for(number, now)
+            {
                 self.work += WORK_PER_END;
             } else {
                 // The regular budget is used up, so this call advances by only one waiter.
@@ -253,8 +300,13 @@ impl Table {
         let waiter = &self.waiters[number];
         self.work += waiter.keys.cells().len();
         let wait_end = waiter.wait_end_ns.unwrap_or(NEVER);
-        let mut holders = waiter.keys.cells().iter().map(|&cell| self.keys[cell].ticket);
-        match holders.find(|&ticket| ticket != NONE && self.lease_end(ticket) <= now.min(wait_end)) {
+        let mut holders = waiter
+            .keys
+            .cells()
+            .iter()
+            .map(|&cell| self.keys[cell].ticket);
+        match holders.find(|&ticket| ticket != NONE && self.lease_end(ticket) <= now.min(wait_end))
+        {
             Some(ticket) => self.lease_over(ticket, now),
             None if wait_end <= now => self.wait_over(number, now),
             None => return false,

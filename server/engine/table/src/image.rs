@@ -41,17 +41,37 @@ fn put_keys<'a>(image: &mut Vec<u8>, cells: &[u32], key_of: impl Fn(u32) -> &'a 
     }
 }
 
-fn put_keys_and_limit<'a>(image: &mut Vec<u8>, version: u8, names: &Names, key_of: impl Fn(u32) -> &'a [u8]) {
+fn put_keys_and_limit<'a>(
+    image: &mut Vec<u8>,
+    version: u8,
+    names: &Names,
+    key_of: impl Fn(u32) -> &'a [u8],
+) {
     put_keys(image, names.cells(), key_of);
     if version >= SHARING_VERSION {
         image.extend_from_slice(&names.limit().to_be_bytes());
     }
 }
 
-pub(crate) fn put_ticket<'a>(image: &mut Vec<u8>, version: u8, ticket: &Ticket, key_of: impl Fn(u32) -> &'a [u8]) {
-    let Ticket { token, owner, request_id, client, deadline_ns, began_ns, .. } = *ticket;
+pub(crate) fn put_ticket<'a>(
+    image: &mut Vec<u8>,
+    version: u8,
+    ticket: &Ticket,
+    key_of: impl Fn(u32) -> &'a [u8],
+) {
+    let Ticket {
+        token,
+        owner,
+        request_id,
+        client,
+        deadline_ns,
+        began_ns,
+        ..
+    } = *ticket;
     image.extend_from_slice(
-        [token, owner, request_id, client, deadline_ns, began_ns].map(u64::to_be_bytes).as_flattened(),
+        [token, owner, request_id, client, deadline_ns, began_ns]
+            .map(u64::to_be_bytes)
+            .as_flattened(),
     );
     put_keys_and_limit(image, version, &ticket.keys, key_of);
 }
@@ -60,10 +80,16 @@ pub(crate) fn put_ticket<'a>(image: &mut Vec<u8>, version: u8, ticket: &Ticket, 
 pub fn dump(table: &Table) -> Vec<u8> {
     let mut image = Vec::new();
     put_head(&mut image, table);
-    let mut tickets: Vec<(u64, u32)> = table.tickets.iter().map(|(number, it)| (it.token, number)).collect();
+    let mut tickets: Vec<(u64, u32)> = table
+        .tickets
+        .iter()
+        .map(|(number, it)| (it.token, number))
+        .collect();
     tickets.sort_unstable();
     for (_, number) in tickets {
-        put_ticket(&mut image, table.version, &table.tickets[number], |cell| table.keys.bytes(cell));
+        put_ticket(&mut image, table.version, &table.tickets[number], |cell| {
+            table.keys.bytes(cell)
+        });
     }
     put_queues(&mut image, table);
     image
@@ -75,7 +101,9 @@ pub fn begin_dump(table: &mut Table, image: &mut Vec<u8>) {
     let mut queues = Vec::new();
     put_head(image, table);
     put_queues(&mut queues, table);
-    table.tickets.begin_copy(table.version, table.last_token, queues);
+    table
+        .tickets
+        .begin_copy(table.version, table.last_token, queues);
 }
 
 /// Do the work for about `step_bytes` of the image, and return whether it is complete. The table may change
@@ -105,12 +133,38 @@ fn put_head(image: &mut Vec<u8>, table: &Table) {
     image.push(table.version);
     put(image, &table.limits.0);
     let has_grace = table.grace_until.is_some();
-    image.push(IS_CONFIGURED * u8::from(table.is_configured) + HAS_RESTART_GRACE * u8::from(has_grace));
-    put(image, &[table.grace_until.unwrap_or(0), table.term, table.leases.floor_ns, table.held_until]);
+    image.push(
+        IS_CONFIGURED * u8::from(table.is_configured) + HAS_RESTART_GRACE * u8::from(has_grace),
+    );
+    put(
+        image,
+        &[
+            table.grace_until.unwrap_or(0),
+            table.term,
+            table.leases.floor_ns,
+            table.held_until,
+        ],
+    );
     image.push(LOOKS_AGAIN * u8::from(table.looks_again) + HOLDS_BACK * u8::from(table.holds_back));
-    let next_look = if table.next_look == NONE { 0 } else { table.waiters[table.next_look].joined };
-    put(image, &[next_look, table.look_below, table.last_token, table.next_join]);
-    for count in [table.connections.len(), table.tickets.len(), table.waiters.len()] {
+    let next_look = if table.next_look == NONE {
+        0
+    } else {
+        table.waiters[table.next_look].joined
+    };
+    put(
+        image,
+        &[
+            next_look,
+            table.look_below,
+            table.last_token,
+            table.next_join,
+        ],
+    );
+    for count in [
+        table.connections.len(),
+        table.tickets.len(),
+        table.waiters.len(),
+    ] {
         image.extend_from_slice(&(count as u32).to_be_bytes());
     }
     let mut connections: Vec<_> = table.connections.iter().collect();
@@ -140,14 +194,28 @@ fn put_waiter(image: &mut Vec<u8>, table: &Table, waiter: &Waiter) {
     }
     put(image, &[waiter.joined, waiter.client, waiter.request_id]);
     image.push(flags);
-    let (wait_end, grace_end) = (waiter.wait_end_ns.unwrap_or(0), waiter.grace_end_ns.unwrap_or(0));
-    put(image, &[term, number, waiter.arrived_ns, wait_end, grace_end]);
+    let (wait_end, grace_end) = (
+        waiter.wait_end_ns.unwrap_or(0),
+        waiter.grace_end_ns.unwrap_or(0),
+    );
+    put(
+        image,
+        &[term, number, waiter.arrived_ns, wait_end, grace_end],
+    );
     image.extend_from_slice(&waiter.lease_ms.to_be_bytes());
 }
 
 /// Deserialise a table from bytes, or return an error message.
 pub fn load(image: &[u8]) -> Result<Table, String> {
-    Loader { image, at: 0, what: "byte", number: 0, last_token: 0, older: HashMap::new() }.load()
+    Loader {
+        image,
+        at: 0,
+        what: "byte",
+        number: 0,
+        last_token: 0,
+        older: HashMap::new(),
+    }
+    .load()
 }
 
 type Loaded<T> = Result<T, String>;
@@ -167,7 +235,9 @@ impl Loader<'_> {
     fn load(mut self) -> Loaded<Table> {
         let version = self.byte()?;
         if !(1..=TABLE_VERSION).contains(&version) {
-            return Err(self.wrong(&format!("version must be 1 to {TABLE_VERSION} (got {version})")));
+            return Err(self.wrong(&format!(
+                "version must be 1 to {TABLE_VERSION} (got {version})"
+            )));
         }
         let limits = Limits(self.numbers()?);
         let flags = self.byte()?;
@@ -177,11 +247,23 @@ impl Loader<'_> {
         let [connections, tickets, waiters] = [self.count()?, self.count()?, self.count()?];
         let has_grace = flags & HAS_RESTART_GRACE != 0;
         self.check(flags <= IS_CONFIGURED + HAS_RESTART_GRACE, "unknown flags")?;
-        self.check(has_grace || grace == 0, "there is no restart grace, but its end is set")?;
-        self.check(looks <= LOOKS_AGAIN + HOLDS_BACK, "the waiter scan has unknown flags")?;
-        self.check(look_below <= next_join, "the waiter scan includes waiters that haven't joined")?;
+        self.check(
+            has_grace || grace == 0,
+            "there is no restart grace, but its end is set",
+        )?;
+        self.check(
+            looks <= LOOKS_AGAIN + HOLDS_BACK,
+            "the waiter scan has unknown flags",
+        )?;
+        self.check(
+            look_below <= next_join,
+            "the waiter scan includes waiters that haven't joined",
+        )?;
         let looks_again = looks & LOOKS_AGAIN != 0;
-        self.check(look_below > 0 || !(next_look > 0 || looks_again), "the waiter scan is active but empty")?;
+        self.check(
+            look_below > 0 || !(next_look > 0 || looks_again),
+            "the waiter scan is active but empty",
+        )?;
         let mut table = Table::new(last_token, limits);
         table.oldest_token = 0;
         table.version = version;
@@ -208,9 +290,15 @@ impl Loader<'_> {
         if version >= SHARING_VERSION {
             self.pending(&mut table)?;
         }
-        self.check(table.next_join <= next_join, "the next join number is already in use")?;
+        self.check(
+            table.next_join <= next_join,
+            "the next join number is already in use",
+        )?;
         table.next_join = next_join;
-        self.check(next_look == 0 || table.next_look != NONE, "the next waiter to scan doesn't exist")?;
+        self.check(
+            next_look == 0 || table.next_look != NONE,
+            "the next waiter to scan doesn't exist",
+        )?;
         self.check(self.at == self.image.len(), "too many bytes")?;
         Ok(table)
     }
@@ -220,11 +308,16 @@ impl Loader<'_> {
         let flags = self.byte()?;
         (self.what, self.number) = ("connection", number);
         self.check(before.is_none_or(|before| before < number), "out of order")?;
-        self.check(flags <= LEAVES + IS_BROKEN + IS_ITS_CLIENTS, "unknown flags")?;
+        self.check(
+            flags <= LEAVES + IS_BROKEN + IS_ITS_CLIENTS,
+            "unknown flags",
+        )?;
         let mut link = Link::new(table.term, number, client, flags & LEAVES != 0);
         link.is_broken = flags & IS_BROKEN != 0;
         if table.version >= SHARING_VERSION {
-            let label = self.text(LABEL_BYTES_MAX, "its label is too long")?.to_vec();
+            let label = self
+                .text(LABEL_BYTES_MAX, "its label is too long")?
+                .to_vec();
             link.set_label_and_prefix(&label, self.text(KEY_BYTES_MAX, "its prefix is too long")?);
         }
         link.is_connected = true;
@@ -233,7 +326,10 @@ impl Loader<'_> {
         let link = table.links.add(link);
         table.connections.insert(number, link);
         if is_its_clients {
-            self.check(table.clients.insert(client, link).is_none(), "its client has another connection")?;
+            self.check(
+                table.clients.insert(client, link).is_none(),
+                "its client has another connection",
+            )?;
         }
         Ok(number)
     }
@@ -242,16 +338,35 @@ impl Loader<'_> {
         let [token, owner, request_id, client, deadline_ns, began_ns] = self.numbers()?;
         (self.what, self.number) = ("ticket", token);
         let keys = self.keys_and_limit(table)?;
-        self.check(self.last_token < token && token <= table.last_token, "out of order")?;
+        self.check(
+            self.last_token < token && token <= table.last_token,
+            "out of order",
+        )?;
         self.last_token = token;
         let text = match keys {
             Names::One(_) => "its key is already held",
             Names::Shared { .. } => "its key has no room for it",
             Names::Several(_) => "one of its keys is already held",
         };
-        self.check(keys.cells().iter().all(|&cell| table.has_room(cell, keys.limit())), text)?;
-        self.check(table.owned(keys.cells()[0], owner, request_id) == NONE, "occurs twice")?;
-        table.add_ticket(Ticket { token, owner, request_id, client, deadline_ns, began_ns, keys });
+        self.check(
+            keys.cells()
+                .iter()
+                .all(|&cell| table.has_room(cell, keys.limit())),
+            text,
+        )?;
+        self.check(
+            table.owned(keys.cells()[0], owner, request_id) == NONE,
+            "occurs twice",
+        )?;
+        table.add_ticket(Ticket {
+            token,
+            owner,
+            request_id,
+            client,
+            deadline_ns,
+            began_ns,
+            keys,
+        });
         Ok(())
     }
 
@@ -261,14 +376,21 @@ impl Loader<'_> {
         let [term, number, arrived_ns, wait_end, grace_end] = self.numbers()?;
         let lease_ms = self.count()?;
         (self.what, self.number) = ("waiter", joined);
-        self.check(table.next_join <= joined && joined < AFTER_ALL, "out of order")?;
+        self.check(
+            table.next_join <= joined && joined < AFTER_ALL,
+            "out of order",
+        )?;
         table.next_join = joined + 1;
         let keys = self.keys_and_limit(table)?;
         if let [cell] = *keys.cells() {
-            self.check(table.shared_ticket_of(cell, client, request_id) == NONE, "already holds its key")?;
+            self.check(
+                table.shared_ticket_of(cell, client, request_id) == NONE,
+                "already holds its key",
+            )?;
         }
-        let is_there =
-            table.waiters_of(client, request_id).any(|other| table.waiters[other].keys.cells() == keys.cells());
+        let is_there = table
+            .waiters_of(client, request_id)
+            .any(|other| table.waiters[other].keys.cells() == keys.cells());
         self.check(!is_there, "occurs twice")?;
         let mut waiter = Waiter::new(client, request_id, keys, joined);
         waiter.lease_ms = lease_ms;
@@ -293,14 +415,24 @@ impl Loader<'_> {
                 table.held_back += 1;
             }
         } else {
-            self.check(term == 0 && number == 0 && !leaves, "detached, but has a connection")?;
+            self.check(
+                term == 0 && number == 0 && !leaves,
+                "detached, but has a connection",
+            )?;
             table.set_grace(waiter, grace_end);
         }
         Ok(())
     }
 
     /// Return a waiter's connection.
-    fn link(&mut self, table: &mut Table, term: u64, number: u64, client: u64, leaves: bool) -> Loaded<u32> {
+    fn link(
+        &mut self,
+        table: &mut Table,
+        term: u64,
+        number: u64,
+        client: u64,
+        leaves: bool,
+    ) -> Loaded<u32> {
         let link = if term == table.term {
             table.connections.get(&number).copied().unwrap_or(NONE)
         } else {
@@ -309,7 +441,10 @@ impl Loader<'_> {
             *self.older.entry((term, number, client)).or_insert_with(add)
         };
         let is_its = |link: &Link| link.leaves == leaves && link.client == client;
-        self.check(table.links.get(link).is_some_and(is_its), "doesn't match its connection")?;
+        self.check(
+            table.links.get(link).is_some_and(is_its),
+            "doesn't match its connection",
+        )?;
         Ok(link)
     }
 
@@ -325,7 +460,11 @@ impl Loader<'_> {
 
     fn keys_and_limit(&mut self, table: &mut Table) -> Loaded<Names> {
         let cells = self.keys(&mut table.keys)?;
-        let limit = if table.version >= SHARING_VERSION { wire::u16_at(self.take(2)?, 0) } else { 1 };
+        let limit = if table.version >= SHARING_VERSION {
+            wire::u16_at(self.take(2)?, 0)
+        } else {
+            1
+        };
         self.check(limit == 1 || (limit > 1 && cells.len() == 1), "wrong limit")?;
         Ok(Names::new(&cells, limit))
     }
@@ -339,14 +478,20 @@ impl Loader<'_> {
     fn keys(&mut self, keys: &mut Keys) -> Loaded<Vec<u32>> {
         let rest = &self.image[self.at..];
         let count = rest.first().copied().unwrap_or(0);
-        self.check(count >= 1 && usize::from(count) <= wire::SET_KEYS_MAX, "unknown number of keys")?;
+        self.check(
+            count >= 1 && usize::from(count) <= wire::SET_KEYS_MAX,
+            "unknown number of keys",
+        )?;
         let mut cells = Vec::with_capacity(count.into());
         let mut at = 1;
         let mut last: &[u8] = b"";
         for _ in 0..count {
             let length = usize::from(rest.get(at).copied().unwrap_or(0));
             let key = rest.get(at + 1..at + 1 + length).unwrap_or_default();
-            self.check(key.len() == length && length <= KEY_BYTES_MAX && key > last, "wrong keys")?;
+            self.check(
+                key.len() == length && length <= KEY_BYTES_MAX && key > last,
+                "wrong keys",
+            )?;
             cells.push(keys.find_or_add(key));
             last = key;
             at += 1 + length;
@@ -384,6 +529,9 @@ impl Loader<'_> {
     }
 
     fn wrong(&self, text: &str) -> String {
-        format!("image of a lock table: {} {}: {text}", self.what, self.number)
+        format!(
+            "image of a lock table: {} {}: {text}",
+            self.what, self.number
+        )
     }
 }

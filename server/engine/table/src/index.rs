@@ -32,16 +32,26 @@ fn shard_of(hash: u64) -> usize {
 impl<T> Index<T> {
     /// Create an index that holds up to `room` young items.
     pub fn new(room: usize) -> Self {
-        Index { young: HashTable::with_capacity(2 * room), room, cursor: 0, old: Vec::new(), old_items: 0 }
+        Index {
+            young: HashTable::with_capacity(2 * room),
+            room,
+            cursor: 0,
+            old: Vec::new(),
+            old_items: 0,
+        }
     }
 
     #[inline(always)]
     pub fn find(&self, hash: u64, matches: impl Fn(&T) -> bool) -> Option<&T> {
-        self.young.find(hash, &matches).or_else(|| self.old.get(shard_of(hash))?.find(hash, &matches))
+        self.young
+            .find(hash, &matches)
+            .or_else(|| self.old.get(shard_of(hash))?.find(hash, &matches))
     }
 
     pub fn find_mut(&mut self, hash: u64, matches: impl Fn(&T) -> bool) -> Option<&mut T> {
-        self.young.find_mut(hash, &matches).or_else(|| self.old.get_mut(shard_of(hash))?.find_mut(hash, &matches))
+        self.young
+            .find_mut(hash, &matches)
+            .or_else(|| self.old.get_mut(shard_of(hash))?.find_mut(hash, &matches))
     }
 
     /// Add an item that isn't in the index yet.
@@ -52,9 +62,18 @@ impl<T> Index<T> {
 
     /// Return an item's entry, so that adding a missing item needs no second lookup. An occupied entry must stay.
     #[inline(always)]
-    pub fn entry(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) -> Entry<'_, T> {
+    pub fn entry(
+        &mut self,
+        hash: u64,
+        matches: impl Fn(&T) -> bool,
+        hash_of: impl Fn(&T) -> u64,
+    ) -> Entry<'_, T> {
         self.make_room(&hash_of);
-        match self.old.get_mut(shard_of(hash)).map(|shard| shard.find_entry(hash, &matches)) {
+        match self
+            .old
+            .get_mut(shard_of(hash))
+            .map(|shard| shard.find_entry(hash, &matches))
+        {
             Some(Ok(entry)) => Entry::Occupied(entry),
             _ => self.young.entry(hash, matches, hash_of),
         }
@@ -62,7 +81,12 @@ impl<T> Index<T> {
 
     /// Remove an item, and return whether it was in the index.
     #[inline(always)]
-    pub fn remove(&mut self, hash: u64, matches: impl Fn(&T) -> bool, hash_of: impl Fn(&T) -> u64) -> bool {
+    pub fn remove(
+        &mut self,
+        hash: u64,
+        matches: impl Fn(&T) -> bool,
+        hash_of: impl Fn(&T) -> u64,
+    ) -> bool {
         self.remove_if(hash, matches, |_| true, hash_of)
     }
 
@@ -71,7 +95,10 @@ impl<T> Index<T> {
     #[inline(always)]
     pub fn remove_at(&mut self, bucket: usize, matches: impl FnOnce(&T) -> bool) -> bool {
         let entry = self.young.get_bucket_entry(bucket).ok();
-        entry.filter(|entry| matches(entry.get())).map(OccupiedEntry::remove).is_some()
+        entry
+            .filter(|entry| matches(entry.get()))
+            .map(OccupiedEntry::remove)
+            .is_some()
     }
 
     /// Find an item, and remove it if `decide` returns true. Return whether it was removed.
@@ -85,8 +112,16 @@ impl<T> Index<T> {
     ) -> bool {
         let young = self.young.find_entry(hash, &matches).ok();
         let is_old = young.is_none();
-        let found = young.or_else(|| self.old.get_mut(shard_of(hash))?.find_entry(hash, &matches).ok());
-        let is_removed = found.filter(|entry| decide(entry.get())).map(OccupiedEntry::remove).is_some();
+        let found = young.or_else(|| {
+            self.old
+                .get_mut(shard_of(hash))?
+                .find_entry(hash, &matches)
+                .ok()
+        });
+        let is_removed = found
+            .filter(|entry| decide(entry.get()))
+            .map(OccupiedEntry::remove)
+            .is_some();
         if is_removed && is_old {
             self.shrink(shard_of(hash), hash_of);
         }
@@ -104,7 +139,9 @@ impl<T> Index<T> {
     #[inline(never)]
     fn age_next(&mut self, hash_of: impl Fn(&T) -> u64) {
         self.cursor = (self.cursor + STRIDE) & (self.young.num_buckets() - 1);
-        let Ok(entry) = self.young.get_bucket_entry(self.cursor) else { return };
+        let Ok(entry) = self.young.get_bucket_entry(self.cursor) else {
+            return;
+        };
         let (hash, (item, _)) = (hash_of(entry.get()), entry.remove());
         self.old.resize_with(SHARDS, HashTable::new);
         self.old[shard_of(hash)].insert_unique(hash, item, hash_of);
@@ -117,7 +154,9 @@ impl<T> Index<T> {
         self.old_items -= 1;
         if self.old_items == 0 {
             self.old = Vec::new();
-        } else if shard.capacity() * size_of::<T>() > SMALL_BYTES && shard.len() < shard.capacity() / 8 {
+        } else if shard.capacity() * size_of::<T>() > SMALL_BYTES
+            && shard.len() < shard.capacity() / 8
+        {
             shard.shrink_to(2 * shard.len(), hash_of);
         }
     }
@@ -150,11 +189,20 @@ mod tests {
             assert!(add(&mut index, item));
             assert_eq!(index.old.len(), if item < 7168 { 0 } else { SHARDS });
         }
-        assert!((0..100_000).all(|item| index.find(hash_of(&item), |&other| other == item).is_some()));
         assert!(
-            (0..100_000).all(|item| !add(&mut index, item) && remove(&mut index, item) && !remove(&mut index, item))
+            (0..100_000).all(|item| index.find(hash_of(&item), |&other| other == item).is_some())
         );
-        assert_eq!((index.old.len(), index.young.len(), index.young.num_buckets()), (0, 0, buckets));
+        assert!((0..100_000).all(|item| !add(&mut index, item)
+            && remove(&mut index, item)
+            && !remove(&mut index, item)));
+        assert_eq!(
+            (
+                index.old.len(),
+                index.young.len(),
+                index.young.num_buckets()
+            ),
+            (0, 0, buckets)
+        );
     }
 
     #[test]

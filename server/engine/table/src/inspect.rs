@@ -18,24 +18,44 @@ impl Table {
         let oldest = self.holder(cell);
         let shared = self.holders_with(oldest).map(|holders| &holders.tickets);
         let count = shared.map_or(usize::from(oldest != NONE), |tickets| tickets.len());
-        let alone = (shared.is_none() && oldest != NONE && self.tickets[oldest].token > after).then_some(oldest);
-        (count, alone.into_iter().chain(shared.into_iter().flat_map(move |tickets| tickets.after(after))))
+        let alone = (shared.is_none() && oldest != NONE && self.tickets[oldest].token > after)
+            .then_some(oldest);
+        (
+            count,
+            alone.into_iter().chain(
+                shared
+                    .into_iter()
+                    .flat_map(move |tickets| tickets.after(after)),
+            ),
+        )
     }
 
     /// Return the label of the current connection of a ticket's client, if there is one.
     pub fn label_of(&self, ticket: u32) -> &[u8] {
-        self.clients.get(&self.tickets[ticket].client).map_or(&[], |&link| self.links[link].label())
+        self.clients
+            .get(&self.tickets[ticket].client)
+            .map_or(&[], |&link| self.links[link].label())
     }
 
     pub(crate) fn inspect(&mut self, link: u32, request_id: u64, key: &[u8], now: u64) {
         let mut out = std::mem::take(&mut self.links[link].out);
         let (begin, cell) = (out.len(), self.keys.find(key));
         let (count, tickets) = self.holders_of(cell, 0);
-        let waiters = self.keys.get(cell).and_then(|it| self.queues.get(it.queue)).map_or(0, |it| it.attached());
-        let paused_ms = self.grace_until.map_or(0, |until| until.saturating_sub(now).div_ceil(MS).max(1));
+        let waiters = self
+            .keys
+            .get(cell)
+            .and_then(|it| self.queues.get(it.queue))
+            .map_or(0, |it| it.attached());
+        let paused_ms = self
+            .grace_until
+            .map_or(0, |until| until.saturating_sub(now).div_ceil(MS).max(1));
         out.extend([REPLY_HOLDERS, 0, 0]);
         out.extend(request_id.to_be_bytes());
-        out.extend([count as u64, waiters as u64, paused_ms].map(field).as_flattened());
+        out.extend(
+            [count as u64, waiters as u64, paused_ms]
+                .map(field)
+                .as_flattened(),
+        );
         for number in tickets.take(INSPECT_HOLDERS_MAX) {
             let (ticket, label) = (&self.tickets[number], self.label_of(number));
             out.extend(ticket.token.to_be_bytes());

@@ -74,7 +74,11 @@ impl Names {
     pub fn new(cells: &[u32], limit: u16) -> Self {
         match *cells {
             [cell] if limit == 1 => Names::One(cell),
-            [cell] => Names::Shared { cell, limit, holders: NONE },
+            [cell] => Names::Shared {
+                cell,
+                limit,
+                holders: NONE,
+            },
             _ => Names::Several(Box::new(cells.into())),
         }
     }
@@ -119,7 +123,12 @@ fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
 impl Keys {
     pub fn new() -> Self {
         let recent = Box::new([(NONE, 0); RECENT]);
-        Keys { cells: Slab::new(), index: Index::new(INDEX_ROOM), recent, hasher: RandomState::new() }
+        Keys {
+            cells: Slab::new(),
+            index: Index::new(INDEX_ROOM),
+            recent,
+            hasher: RandomState::new(),
+        }
     }
 
     /// The number of keys.
@@ -133,7 +142,9 @@ impl Keys {
 
     /// Return a key's cell number, or `NONE`.
     pub fn find(&self, key: &[u8]) -> u32 {
-        let found = self.index.find(hash(&self.hasher, key), |&cell| self.cells[cell].key.bytes() == key);
+        let found = self.index.find(hash(&self.hasher, key), |&cell| {
+            self.cells[cell].key.bytes() == key
+        });
         found.copied().unwrap_or(NONE)
     }
 
@@ -144,14 +155,33 @@ impl Keys {
     /// Add a key, and return its new cell. `hold` gets the cell's number, and returns its ticket,
     /// which has this token. If the key has a cell already, return that as the error.
     #[inline(always)]
-    pub fn add(&mut self, key: &[u8], token: u64, hold: impl FnOnce(u32) -> u32) -> Result<u32, u32> {
-        let Keys { cells, index, recent, hasher } = self;
+    pub fn add(
+        &mut self,
+        key: &[u8],
+        token: u64,
+        hold: impl FnOnce(u32) -> u32,
+    ) -> Result<u32, u32> {
+        let Keys {
+            cells,
+            index,
+            recent,
+            hasher,
+        } = self;
         let hash_of = |&cell: &u32| hash(hasher, cells[cell].key.bytes());
-        match index.entry(hash(hasher, key), |&cell| cells[cell].key.bytes() == key, hash_of) {
+        match index.entry(
+            hash(hasher, key),
+            |&cell| cells[cell].key.bytes() == key,
+            hash_of,
+        ) {
             Entry::Occupied(entry) => Err(*entry.get()),
             Entry::Vacant(entry) => {
-                let number = cells.add(KeyCell { key: Key::EMPTY, ticket: NONE, queue: NONE });
-                recent[token as usize % RECENT] = (number, entry.insert(number).bucket_index() as u32);
+                let number = cells.add(KeyCell {
+                    key: Key::EMPTY,
+                    ticket: NONE,
+                    queue: NONE,
+                });
+                recent[token as usize % RECENT] =
+                    (number, entry.insert(number).bucket_index() as u32);
                 let cell = &mut cells[number];
                 cell.key.set(key);
                 cell.ticket = hold(number);
@@ -163,14 +193,32 @@ impl Keys {
     /// Remove a key if `decide` returns true for its cell. Otherwise, return the key's cell number
     /// or `NONE` as the error. It is fastest if `token` is the one that was passed to `add`.
     #[inline(always)]
-    pub fn remove_if(&mut self, key: &[u8], token: u64, decide: impl Fn(&KeyCell) -> bool) -> Result<KeyCell, u32> {
+    pub fn remove_if(
+        &mut self,
+        key: &[u8],
+        token: u64,
+        decide: impl Fn(&KeyCell) -> bool,
+    ) -> Result<KeyCell, u32> {
         let (number, bucket) = self.recent[token as usize % RECENT];
-        if self.cells.get(number).is_some_and(|cell| cell.key.bytes() == key && decide(cell))
-            && self.index.remove_at(bucket as usize, |&cell| cell == number)
+        if self
+            .cells
+            .get(number)
+            .is_some_and(|cell| cell.key.bytes() == key && decide(cell))
+            && self
+                .index
+                .remove_at(bucket as usize, |&cell| cell == number)
         {
             return Ok(self.cells.remove(number));
         }
-        let (Keys { cells, index, hasher, .. }, mut number) = (self, NONE);
+        let (
+            Keys {
+                cells,
+                index,
+                hasher,
+                ..
+            },
+            mut number,
+        ) = (self, NONE);
         let is_removed = index.remove_if(
             hash(hasher, key),
             |&cell| cells[cell].key.bytes() == key,
@@ -189,8 +237,16 @@ impl Keys {
 
     /// Remove a cell if its key has no holder and no waiters.
     pub fn settle(&mut self, number: u32) {
-        let Keys { cells, index, hasher, .. } = self;
-        if cells.get(number).is_some_and(|cell| cell.ticket == NONE && cell.queue == NONE) {
+        let Keys {
+            cells,
+            index,
+            hasher,
+            ..
+        } = self;
+        if cells
+            .get(number)
+            .is_some_and(|cell| cell.ticket == NONE && cell.queue == NONE)
+        {
             let hash_of = |&cell: &u32| hash(hasher, cells[cell].key.bytes());
             index.remove(hash_of(&number), |&other| other == number, hash_of);
             cells.remove(number);
@@ -207,7 +263,9 @@ impl Keys {
 
     /// Iterate over the cells and their numbers, starting at `begin`.
     pub fn iter_from(&self, begin: u32) -> impl Iterator<Item = (u32, &[u8])> {
-        self.cells.iter_from(begin).map(|(number, cell)| (number, cell.key.bytes()))
+        self.cells
+            .iter_from(begin)
+            .map(|(number, cell)| (number, cell.key.bytes()))
     }
 }
 
@@ -241,7 +299,13 @@ mod tests {
                 keys.add(&key(token), token, |_| token as u32).unwrap();
             }
             for token in (0..count).rev() {
-                assert_eq!(keys.remove_if(&key(token), token, |_| true).ok().unwrap().ticket, token as u32);
+                assert_eq!(
+                    keys.remove_if(&key(token), token, |_| true)
+                        .ok()
+                        .unwrap()
+                        .ticket,
+                    token as u32
+                );
                 assert_eq!(keys.find(&key(token)), NONE);
                 assert!(token == 0 || keys.bytes(keys.find(&key(token / 2))) == key(token / 2));
             }
@@ -258,6 +322,13 @@ mod tests {
         // The second key has moved since its hint was written.
         keys.recent[2].1 = keys.recent[1].1;
         assert!(keys.remove_if(&key(2), 2, |_| true).is_ok());
-        assert_eq!((keys.find(&key(1)), keys.find(&key(2)), keys.get(second).is_some()), (first, NONE, false));
+        assert_eq!(
+            (
+                keys.find(&key(1)),
+                keys.find(&key(2)),
+                keys.get(second).is_some()
+            ),
+            (first, NONE, false)
+        );
     }
 }

@@ -10,7 +10,10 @@ impl Table {
     /// Tokens only rise, so the lowest token that a chunk of tickets once had stays a lower bound for
     /// that chunk. A chunk is read again only if its bound is below every current token.
     pub fn oldest_began_ns(&self) -> Option<u64> {
-        let mut floors = self.token_floors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut floors = self
+            .token_floors
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         floors.resize(self.tickets.chunks(), 0);
         let mut chunks = Vec::from_iter(0..floors.len());
         chunks.sort_unstable_by_key(|&chunk| floors[chunk]);
@@ -19,9 +22,15 @@ impl Table {
             if oldest.is_some_and(|ticket| ticket.token <= floors[chunk]) {
                 break;
             }
-            let first = self.tickets.in_chunk(chunk).min_by_key(|ticket| ticket.token);
+            let first = self
+                .tickets
+                .in_chunk(chunk)
+                .min_by_key(|ticket| ticket.token);
             floors[chunk] = first.map_or(self.last_token, |ticket| ticket.token);
-            oldest = oldest.into_iter().chain(first).min_by_key(|ticket| ticket.token);
+            oldest = oldest
+                .into_iter()
+                .chain(first)
+                .min_by_key(|ticket| ticket.token);
         }
         oldest.map(|ticket| ticket.began_ns)
     }
@@ -55,7 +64,10 @@ mod tests {
                 if step < KEYS {
                     hold(&mut table, step * stride % KEYS);
                 }
-                assert_eq!(table.oldest_began_ns(), table.tickets.iter().map(|(_, it)| it.began_ns).min());
+                assert_eq!(
+                    table.oldest_began_ns(),
+                    table.tickets.iter().map(|(_, it)| it.began_ns).min()
+                );
             }
         }
     }

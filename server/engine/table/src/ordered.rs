@@ -43,8 +43,16 @@ impl Ordered {
 
     /// Iterate over the items whose order is greater than `order`.
     pub fn after(&self, order: u64) -> impl Iterator<Item = u32> + '_ {
-        let head = self.head.iter().filter(move |&&(other, _)| other > order).map(|&(_, item)| item);
-        head.chain(self.tail.range((Excluded(order), Unbounded)).map(|(_, &item)| item))
+        let head = self
+            .head
+            .iter()
+            .filter(move |&&(other, _)| other > order)
+            .map(|&(_, item)| item);
+        head.chain(
+            self.tail
+                .range((Excluded(order), Unbounded))
+                .map(|(_, &item)| item),
+        )
     }
 
     #[inline(always)]
@@ -82,7 +90,10 @@ impl Ordered {
             // gap that is too small for most uses.
             let mut head = VecDeque::with_capacity(ITEMS_KEPT.max(2 * self.head.len()));
             head.append(&mut self.head);
-            *self = Ordered { head, tail: BTreeMap::new() };
+            *self = Ordered {
+                head,
+                tail: BTreeMap::new(),
+            };
         }
     }
 

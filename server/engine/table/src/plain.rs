@@ -16,25 +16,53 @@ impl Table {
     ///
     /// As in the Python table, these commands don't count towards the work budget.
     #[inline(always)]
-    pub(crate) fn execute_plain(&mut self, link: u32, all: &[Command], data: &[u8], now: u64) -> (usize, Option<u32>) {
-        let Table { keys, tickets, leases, counts, links, limits, .. } = self;
+    pub(crate) fn execute_plain(
+        &mut self,
+        link: u32,
+        all: &[Command],
+        data: &[u8],
+        now: u64,
+    ) -> (usize, Option<u32>) {
+        let Table {
+            keys,
+            tickets,
+            leases,
+            counts,
+            links,
+            limits,
+            ..
+        } = self;
         let link = &mut links[link];
         let (mut out, client, prefix) = (take(&mut link.out), link.client, link.prefix());
         let leases_ms = 1..=limits.max_lease_ms().min(LEASE_MS_MAX.into());
         // Releases make more room, but the caller comes back for that.
-        let room = limits.held_keys().saturating_sub(self.held_keys as u64).min(u64::MAX - self.last_token);
+        let room = limits
+            .held_keys()
+            .saturating_sub(self.held_keys as u64)
+            .min(u64::MAX - self.last_token);
         let room = if self.grace_until.is_none() { room } else { 0 };
         let (mut granted, mut released) = (0, 0);
         let stopped = all.iter().try_for_each(|command| {
-            let (key, request_id, lease_ms) =
-                (command.tail(data), command.request_id, u64::from(command.operand as u32));
+            let (key, request_id, lease_ms) = (
+                command.tail(data),
+                command.request_id,
+                u64::from(command.operand as u32),
+            );
             match command.op {
                 _ if !prefix.is_empty() && !key.starts_with(prefix) => return Err(None),
                 wire::ACQUIRE if leases_ms.contains(&lease_ms) && granted < room => {
                     let (token, deadline_ns) = (self.last_token + granted + 1, now + lease_ms * MS);
                     keys.add(key, token, |cell| {
                         let (owner, keys) = (client, Names::One(cell));
-                        let ticket = Ticket { token, owner, request_id, client, deadline_ns, began_ns: now, keys };
+                        let ticket = Ticket {
+                            token,
+                            owner,
+                            request_id,
+                            client,
+                            deadline_ns,
+                            began_ns: now,
+                            keys,
+                        };
                         let number = tickets.add(ticket);
                         leases.add(deadline_ns, token, number);
                         number
@@ -46,11 +74,15 @@ impl Table {
                     let is_plain = |cell: &KeyCell| {
                         cell.queue == NONE && {
                             let it = &tickets[cell.ticket];
-                            it.token == command.operand && it.client == client && matches!(it.keys, Names::One(_))
+                            it.token == command.operand
+                                && it.client == client
+                                && matches!(it.keys, Names::One(_))
                         }
                     };
                     let cell = keys.remove_if(key, command.operand, is_plain)?;
-                    counts.hold.add(now.saturating_sub(tickets.remove(cell.ticket, |_| key).began_ns));
+                    counts
+                        .hold
+                        .add(now.saturating_sub(tickets.remove(cell.ticket, |_| key).began_ns));
                     wire::reply(&mut out, wire::RELEASED, request_id, &[]);
                     released += 1;
                 }

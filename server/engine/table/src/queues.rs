@@ -143,7 +143,10 @@ pub struct Line {
 
 impl Line {
     pub fn new() -> Self {
-        Line { first: NONE, last: NONE }
+        Line {
+            first: NONE,
+            last: NONE,
+        }
     }
 
     pub fn add(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
@@ -183,11 +186,16 @@ pub struct Requests {
 
 impl Requests {
     pub fn new() -> Self {
-        Requests { firsts: Index::new(INDEX_ROOM), hasher: RandomState::new() }
+        Requests {
+            firsts: Index::new(INDEX_ROOM),
+            hasher: RandomState::new(),
+        }
     }
 
     pub fn first(&self, owner: Owner) -> Option<u32> {
-        self.firsts.find(self.hasher.hash_one(owner), |it| it.0 == owner).map(|it| it.1)
+        self.firsts
+            .find(self.hasher.hash_one(owner), |it| it.0 == owner)
+            .map(|it| it.1)
     }
 
     #[inline(always)]
@@ -197,7 +205,9 @@ impl Requests {
         let hash = self.hasher.hash_one(owner);
         match self.firsts.find_mut(hash, |it| it.0 == owner) {
             Some((_, first)) => waiter.next_of_request = std::mem::replace(first, number),
-            None => self.firsts.add(hash, (owner, number), |it| self.hasher.hash_one(it.0)),
+            None => self
+                .firsts
+                .add(hash, (owner, number), |it| self.hasher.hash_one(it.0)),
         }
     }
 
@@ -206,10 +216,17 @@ impl Requests {
         let waiter = &waiters[number];
         let (owner, next) = ((waiter.client, waiter.request_id), waiter.next_of_request);
         let hash = self.hasher.hash_one(owner);
-        if next == NONE && self.firsts.remove(hash, |it| it.1 == number, |it| self.hasher.hash_one(it.0)) {
+        if next == NONE
+            && self
+                .firsts
+                .remove(hash, |it| it.1 == number, |it| self.hasher.hash_one(it.0))
+        {
             return;
         }
-        let (_, first) = self.firsts.find_mut(hash, |it| it.0 == owner).expect("a waiter has no request");
+        let (_, first) = self
+            .firsts
+            .find_mut(hash, |it| it.0 == owner)
+            .expect("a waiter has no request");
         if *first == number {
             *first = next;
         } else {

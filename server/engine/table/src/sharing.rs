@@ -38,7 +38,8 @@ impl Holders {
     }
 
     fn place_of(&self, limit: u16) -> Result<usize, usize> {
-        self.limits.binary_search_by_key(&limit, |&(other, _)| other)
+        self.limits
+            .binary_search_by_key(&limit, |&(other, _)| other)
     }
 }
 
@@ -82,7 +83,10 @@ impl Table {
     /// exclusive or is itself `NONE`.
     fn group_of(&self, ticket: u32) -> u32 {
         match self.tickets.get(ticket) {
-            Some(&Ticket { keys: Names::Shared { holders, .. }, .. }) => holders,
+            Some(&Ticket {
+                keys: Names::Shared { holders, .. },
+                ..
+            }) => holders,
             _ => NONE,
         }
     }
@@ -109,19 +113,34 @@ impl Table {
     /// Return an owner's shared ticket for a key, or `NONE`.
     pub(crate) fn shared_ticket_of(&self, cell: u32, client: u64, request_id: u64) -> u32 {
         let (owner, Sharing { owners, hasher, .. }) = ((cell, client, request_id), &self.sharing);
-        owners.find(hasher.hash_one(owner), |&it| owner_of(&self.tickets[it]) == owner).copied().unwrap_or(NONE)
+        owners
+            .find(hasher.hash_one(owner), |&it| {
+                owner_of(&self.tickets[it]) == owner
+            })
+            .copied()
+            .unwrap_or(NONE)
     }
 
     /// Make a new shared ticket a holder of its key. Its token must be the key's highest.
     pub(crate) fn add_holder(&mut self, number: u32, cell: u32, limit: u16) {
         let mut group = self.group_of(self.keys[cell].ticket);
-        let Sharing { holders, tickets, owners, hasher, .. } = &mut self.sharing;
+        let Sharing {
+            holders,
+            tickets,
+            owners,
+            hasher,
+            ..
+        } = &mut self.sharing;
         if group == NONE {
             group = holders.add(self.spare.take_holders());
             self.keys[cell].ticket = number;
         }
         let (ticket, holders) = (self.tickets.change(number, &self.keys), &mut holders[group]);
-        ticket.keys = Names::Shared { cell, limit, holders: group };
+        ticket.keys = Names::Shared {
+            cell,
+            limit,
+            holders: group,
+        };
         holders.tickets.insert(ticket.token, number);
         match holders.place_of(limit) {
             Ok(place) => holders.limits[place].1 += 1,
@@ -134,17 +153,37 @@ impl Table {
 
     /// Take a shared ticket, which had this number in `Table::tickets`, from its key's holders.
     pub(crate) fn remove_holder(&mut self, number: u32, ticket: &Ticket) {
-        let Names::Shared { cell, limit, holders: group } = ticket.keys else { unreachable!("an exclusive ticket") };
-        let Sharing { holders: all, tickets, owners, hasher, pending, .. } = &mut self.sharing;
+        let Names::Shared {
+            cell,
+            limit,
+            holders: group,
+        } = ticket.keys
+        else {
+            unreachable!("an exclusive ticket")
+        };
+        let Sharing {
+            holders: all,
+            tickets,
+            owners,
+            hasher,
+            pending,
+            ..
+        } = &mut self.sharing;
         let hash_of = |&it: &u32| hasher.hash_one(owner_of(&self.tickets[it]));
-        owners.remove(hasher.hash_one(owner_of(ticket)), |&it| it == number, hash_of);
+        owners.remove(
+            hasher.hash_one(owner_of(ticket)),
+            |&it| it == number,
+            hash_of,
+        );
         *tickets -= 1;
         let (must_shrink, holders) = (all.len() > UNSHRUNK_MAX, &mut all[group]);
         holders.tickets.remove(ticket.token);
         if must_shrink {
             holders.tickets.shrink();
         }
-        let place = holders.place_of(limit).expect("a holder's limit is counted");
+        let place = holders
+            .place_of(limit)
+            .expect("a holder's limit is counted");
         holders.limits[place].1 -= 1;
         if holders.limits[place].1 == 0 {
             holders.limits.remove(place);
@@ -181,7 +220,12 @@ impl Table {
     /// Add a shared key to the pending keys. Return false if it is pending already.
     pub(crate) fn add_pending(&mut self, cell: u32) -> bool {
         let group = self.group_of(self.keys[cell].ticket);
-        let Sharing { holders, pending, last_pending, .. } = &mut self.sharing;
+        let Sharing {
+            holders,
+            pending,
+            last_pending,
+            ..
+        } = &mut self.sharing;
         let is_new = holders[group].pending_as == 0;
         if is_new {
             *last_pending += 1;
@@ -194,7 +238,9 @@ impl Table {
     /// Give the pending keys one step each in rotation, until this turn's grants are used up.
     pub(crate) fn serve_pending(&mut self, now: u64) {
         while self.sharing.further < FURTHER_GRANTS_PER_TURN {
-            let Some((_, cell)) = self.sharing.pending.pop_first() else { return };
+            let Some((_, cell)) = self.sharing.pending.pop_first() else {
+                return;
+            };
             let (group, before) = (self.group_of(self.keys[cell].ticket), self.sharing.further);
             self.sharing.holders[group].pending_as = 0;
             self.grant_further(cell, GRANTS_PER_STEP, now);

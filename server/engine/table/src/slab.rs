@@ -36,7 +36,12 @@ pub struct Slab<T> {
 
 impl<T> Slab<T> {
     pub fn new() -> Self {
-        Slab { chunks: Vec::new(), open: Vec::new(), len: 0, allocated: 0 }
+        Slab {
+            chunks: Vec::new(),
+            open: Vec::new(),
+            len: 0,
+            allocated: 0,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -69,7 +74,9 @@ impl<T> Slab<T> {
             } else if chunk.entries.len() < CHUNK {
                 if chunk.entries.capacity() == 0 {
                     // The first chunk grows on demand, so that a small table stays small.
-                    chunk.entries.reserve_exact(if number == 0 { 16 } else { CHUNK });
+                    chunk
+                        .entries
+                        .reserve_exact(if number == 0 { 16 } else { CHUNK });
                     self.allocated += 1;
                 }
                 chunk.entries.push(Entry::Used(item));
@@ -88,9 +95,17 @@ impl<T> Slab<T> {
     fn open_empty_chunk(&mut self) {
         // Reuse a chunk that `remove` has freed, if there is one. Such a chunk has no entries and
         // is not in `open`.
-        let freed = self.chunks.iter().position(|chunk| chunk.entries.is_empty());
+        let freed = self
+            .chunks
+            .iter()
+            .position(|chunk| chunk.entries.is_empty());
         let number = freed.unwrap_or_else(|| {
-            self.chunks.push(Chunk { entries: Vec::new(), free: NONE, used: 0, is_open: false });
+            self.chunks.push(Chunk {
+                entries: Vec::new(),
+                free: NONE,
+                used: 0,
+                is_open: false,
+            });
             self.chunks.len() - 1
         });
         assert!(number < (NONE >> CHUNK_BITS) as usize, "too many items");
@@ -143,20 +158,29 @@ impl<T> Slab<T> {
     }
 
     pub(crate) fn in_chunk(&self, chunk: usize) -> impl Iterator<Item = &T> {
-        self.chunks[chunk].entries.iter().filter_map(|entry| match entry {
-            Entry::Used(item) => Some(item),
-            Entry::Free(_) => None,
-        })
+        self.chunks[chunk]
+            .entries
+            .iter()
+            .filter_map(|entry| match entry {
+                Entry::Used(item) => Some(item),
+                Entry::Free(_) => None,
+            })
     }
 
     /// Iterate over every `step`th item. Chunks that contain none of them aren't read.
     pub fn sample(&self, step: usize) -> impl Iterator<Item = &T> {
         let mut seen = 0_usize;
-        self.chunks.iter().enumerate().flat_map(move |(number, chunk)| {
-            let (before, taken) = (seen, seen.div_ceil(step));
-            seen += chunk.used as usize;
-            self.in_chunk(number).skip(taken * step - before).step_by(step).take(seen.div_ceil(step) - taken)
-        })
+        self.chunks
+            .iter()
+            .enumerate()
+            .flat_map(move |(number, chunk)| {
+                let (before, taken) = (seen, seen.div_ceil(step));
+                seen += chunk.used as usize;
+                self.in_chunk(number)
+                    .skip(taken * step - before)
+                    .step_by(step)
+                    .take(seen.div_ceil(step) - taken)
+            })
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (u32, &T)> {
@@ -166,14 +190,22 @@ impl<T> Slab<T> {
     /// Iterate over the items and their indices, starting at `begin`.
     pub fn iter_from(&self, begin: u32) -> impl Iterator<Item = (u32, &T)> {
         let (skipped, mut begin) = ((begin >> CHUNK_BITS) as usize, begin as usize & (CHUNK - 1));
-        self.chunks.iter().enumerate().skip(skipped).flat_map(move |(number, chunk)| {
-            let first = (number as u32) << CHUNK_BITS;
-            let entries = chunk.entries.iter().enumerate().skip(std::mem::take(&mut begin));
-            entries.filter_map(move |(place, entry)| match entry {
-                Entry::Used(item) => Some((first | place as u32, item)),
-                Entry::Free(_) => None,
+        self.chunks
+            .iter()
+            .enumerate()
+            .skip(skipped)
+            .flat_map(move |(number, chunk)| {
+                let first = (number as u32) << CHUNK_BITS;
+                let entries = chunk
+                    .entries
+                    .iter()
+                    .enumerate()
+                    .skip(std::mem::take(&mut begin));
+                entries.filter_map(move |(place, entry)| match entry {
+                    Entry::Used(item) => Some((first | place as u32, item)),
+                    Entry::Free(_) => None,
+                })
             })
-        })
     }
 }
 
@@ -203,11 +235,16 @@ mod tests {
     fn a_sample_is_evenly_spread_over_chunks_with_gaps() {
         let mut slab = super::Slab::new();
         let numbers: Vec<_> = (0..5000).map(|item| slab.add(item)).collect();
-        for number in numbers.into_iter().filter(|number| number % 3 == 0 || (900..2100).contains(number)) {
+        for number in numbers
+            .into_iter()
+            .filter(|number| number % 3 == 0 || (900..2100).contains(number))
+        {
             slab.remove(number);
         }
         for step in [1, 7, 700] {
-            assert!(slab.sample(step).eq(slab.iter().map(|(_, item)| item).step_by(step)));
+            assert!(slab
+                .sample(step)
+                .eq(slab.iter().map(|(_, item)| item).step_by(step)));
         }
     }
 }

@@ -13,15 +13,29 @@ const SLOW_EVENTS_MAX: usize = EVENTS_MAX / 2;
 impl Table {
     /// Report the tickets that are older than this, or none with 0. A new or loaded table reports none.
     pub fn report_slow_holds(&mut self, over_ms: u64) {
-        self.slow_hold_ns = if over_ms == 0 { NEVER } else { over_ms.saturating_mul(MS) };
+        self.slow_hold_ns = if over_ms == 0 {
+            NEVER
+        } else {
+            over_ms.saturating_mul(MS)
+        };
     }
 
     /// Report a slow ticket that has just ended, if one of its keys has a waiter.
     #[cold]
     pub(crate) fn slow_ticket_ended(&mut self, ticket: &Ticket, reason: End, now: u64) {
-        let has_waiter = ticket.keys.cells().iter().any(|&cell| self.keys[cell].queue != NONE);
+        let has_waiter = ticket
+            .keys
+            .cells()
+            .iter()
+            .any(|&cell| self.keys[cell].queue != NONE);
         if has_waiter && self.counts.events.len() < SLOW_EVENTS_MAX {
-            self.counts.events.push(event("slow_hold", ticket, &self.keys, ENDS[reason as usize], now));
+            self.counts.events.push(event(
+                "slow_hold",
+                ticket,
+                &self.keys,
+                ENDS[reason as usize],
+                now,
+            ));
         }
     }
 
@@ -32,19 +46,43 @@ impl Table {
         let cells = waiter.keys.cells();
         for (place, &cell) in cells.iter().enumerate() {
             let oldest = self.keys[cell].ticket;
-            let Some(ticket) = self.tickets.get(oldest) else { continue };
+            let Some(ticket) = self.tickets.get(oldest) else {
+                continue;
+            };
             if now.saturating_sub(ticket.began_ns) > self.slow_hold_ns
                 && self.counts.events.len() < SLOW_EVENTS_MAX
-                && cells[..place].iter().all(|&earlier| self.keys[earlier].ticket != oldest)
+                && cells[..place]
+                    .iter()
+                    .all(|&earlier| self.keys[earlier].ticket != oldest)
             {
-                self.counts.events.push(event("waiter_gave_up", ticket, &self.keys, reason, now));
+                self.counts
+                    .events
+                    .push(event("waiter_gave_up", ticket, &self.keys, reason, now));
             }
         }
         waiter
     }
 }
 
-fn event(name: &'static str, ticket: &Ticket, keys: &Keys, reason: &'static str, now: u64) -> Event {
-    let keys = ticket.keys.cells().iter().map(|&cell| keys.bytes(cell).to_vec()).collect();
-    Event::Slow(name, keys, ticket.token, ticket.client, now.saturating_sub(ticket.began_ns), reason)
+fn event(
+    name: &'static str,
+    ticket: &Ticket,
+    keys: &Keys,
+    reason: &'static str,
+    now: u64,
+) -> Event {
+    let keys = ticket
+        .keys
+        .cells()
+        .iter()
+        .map(|&cell| keys.bytes(cell).to_vec())
+        .collect();
+    Event::Slow(
+        name,
+        keys,
+        ticket.token,
+        ticket.client,
+        now.saturating_sub(ticket.began_ns),
+        reason,
+    )
 }

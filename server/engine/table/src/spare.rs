@@ -54,7 +54,9 @@ impl Spare {
         out.clear();
         if out.capacity() > SMALL_REPLIES_BYTES {
             let large = std::mem::take(out);
-            if self.large_replies.len() < LARGE_REPLIES_MAX && large.capacity() <= LARGE_REPLIES_BYTES {
+            if self.large_replies.len() < LARGE_REPLIES_MAX
+                && large.capacity() <= LARGE_REPLIES_BYTES
+            {
                 self.large_replies.push(large);
             }
         }

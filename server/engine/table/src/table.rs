@@ -196,7 +196,12 @@ impl Table {
     /// Pass the pending replies to `put`, in the form that a replica's checksum covers. Each connection's
     /// replies follow its number (8 bytes) and their total length (4 bytes).
     pub fn effects(&self, mut put: impl FnMut(&[u8])) {
-        for link in self.dirty.iter().map(|&link| &self.links[link]).filter(|link| !link.out.is_empty()) {
+        for link in self
+            .dirty
+            .iter()
+            .map(|&link| &self.links[link])
+            .filter(|link| !link.out.is_empty())
+        {
             put(&link.number.to_be_bytes());
             put(&(link.out.len() as u32).to_be_bytes());
             put(&link.out);
@@ -270,7 +275,8 @@ impl Table {
         if oldest == NONE || self.tickets[oldest].token == token {
             return oldest;
         }
-        self.holders_with(oldest).map_or(NONE, |holders| holders.tickets.get(token))
+        self.holders_with(oldest)
+            .map_or(NONE, |holders| holders.tickets.get(token))
     }
 
     /// Return the ticket that this request got for the key in `cell`, or `NONE`.
@@ -279,7 +285,10 @@ impl Table {
         let oldest = self.holder(cell);
         match self.tickets.get(oldest) {
             Some(ticket) if ticket.owner == client && ticket.request_id == request_id => oldest,
-            Some(Ticket { keys: Names::Shared { .. }, .. }) => self.shared_ticket_of(cell, client, request_id),
+            Some(Ticket {
+                keys: Names::Shared { .. },
+                ..
+            }) => self.shared_ticket_of(cell, client, request_id),
             _ => NONE,
         }
     }
@@ -290,11 +299,29 @@ impl Table {
 
     /// Create a ticket for the given keys, which must have room for it, and return its token.
     #[inline(always)]
-    pub fn hold(&mut self, keys: Names, client: u64, request_id: u64, lease_ms: u32, now: u64) -> u64 {
-        let token = self.last_token.checked_add(1).expect("all tokens have been used");
+    pub fn hold(
+        &mut self,
+        keys: Names,
+        client: u64,
+        request_id: u64,
+        lease_ms: u32,
+        now: u64,
+    ) -> u64 {
+        let token = self
+            .last_token
+            .checked_add(1)
+            .expect("all tokens have been used");
         self.last_token = token;
         let deadline_ns = now + u64::from(lease_ms) * MS;
-        self.add_ticket(Ticket { token, owner: client, request_id, client, deadline_ns, began_ns: now, keys });
+        self.add_ticket(Ticket {
+            token,
+            owner: client,
+            request_id,
+            client,
+            deadline_ns,
+            began_ns: now,
+            keys,
+        });
         token
     }
 
@@ -306,7 +333,9 @@ impl Table {
         match keys {
             Names::One(cell) => self.keys[cell].ticket = number,
             Names::Shared { cell, limit, .. } => self.add_holder(number, cell, limit),
-            Names::Several(cells) => cells.iter().for_each(|&cell| self.keys[cell].ticket = number),
+            Names::Several(cells) => cells
+                .iter()
+                .for_each(|&cell| self.keys[cell].ticket = number),
         }
         self.leases.add(deadline_ns, token, number);
     }
@@ -343,7 +372,15 @@ impl Table {
     /// then offered to the next waiters.
     pub fn end_by(&mut self, link: u32, number: u32, now: u64, freed: Vec<u32>) {
         let is_its_own = self.tickets[number].client == self.links[link].client;
-        let ticket = self.end(number, if is_its_own { End::Released } else { End::OtherClient }, now);
+        let ticket = self.end(
+            number,
+            if is_its_own {
+                End::Released
+            } else {
+                End::OtherClient
+            },
+            now,
+        );
         if !is_its_own {
             self.drop_ticket(&ticket, DROP_OTHER_CLIENT);
         }
@@ -365,14 +402,24 @@ impl Table {
     pub fn drop_ticket(&mut self, ticket: &Ticket, reason: u8) {
         if let Some(&link) = self.clients.get(&ticket.client) {
             self.touch(link);
-            wire::reply(&mut self.links[link].out, wire::DROPPED, ticket.token, &[reason]);
+            wire::reply(
+                &mut self.links[link].out,
+                wire::DROPPED,
+                ticket.token,
+                &[reason],
+            );
         }
     }
 
     pub fn tell(&mut self, name: &'static str, number: u32, now: u64) {
         let (ticket, keys) = (&self.tickets[number], &self.keys);
         self.counts.tell(|| {
-            let names = ticket.keys.cells().iter().map(|&cell| keys.bytes(cell).to_vec()).collect();
+            let names = ticket
+                .keys
+                .cells()
+                .iter()
+                .map(|&cell| keys.bytes(cell).to_vec())
+                .collect();
             let held_ns = now.saturating_sub(ticket.began_ns);
             Event::Ended(name, names, ticket.token, ticket.client, held_ns)
         });

@@ -45,7 +45,10 @@ impl Deref for Tickets {
 
 impl Tickets {
     pub fn new() -> Self {
-        Tickets { slab: Slab::new(), copy: None }
+        Tickets {
+            slab: Slab::new(),
+            copy: None,
+        }
     }
 
     #[inline(always)]
@@ -77,12 +80,29 @@ impl Tickets {
     pub(crate) fn begin_copy(&mut self, version: u8, last_token: u64, rest: Vec<u8>) {
         let (count, unlisted) = (self.slab.len(), 0..self.slab.end());
         let (lists, saved, written_token, written) = Default::default();
-        self.copy =
-            Some(Copy { version, last_token, count, unlisted, lists, saved, written_token, written, rest }.into());
+        self.copy = Some(
+            Copy {
+                version,
+                last_token,
+                count,
+                unlisted,
+                lists,
+                saved,
+                written_token,
+                written,
+                rest,
+            }
+            .into(),
+        );
     }
 
     /// See `image::continue_dump`.
-    pub(crate) fn continue_copy(&mut self, keys: &Keys, image: &mut Vec<u8>, step_bytes: usize) -> bool {
+    pub(crate) fn continue_copy(
+        &mut self,
+        keys: &Keys,
+        image: &mut Vec<u8>,
+        step_bytes: usize,
+    ) -> bool {
         let copy = self.copy.as_mut().expect("a copy that was begun");
         copy.list(&self.slab, step_bytes.div_ceil(TICKET_BYTES));
         let end = image.len() + step_bytes;
@@ -111,29 +131,50 @@ impl Copy {
     }
 
     fn list(&mut self, slab: &Slab<Ticket>, count: usize) {
-        let found = slab.iter_from(self.unlisted.start).take_while(|(number, _)| *number < self.unlisted.end);
-        let mut list = Vec::from_iter(found.take(count).map(|(number, ticket)| (ticket.token, number)));
-        self.unlisted.start = list.get(count - 1).map_or(self.unlisted.end, |&(_, number)| number + 1);
+        let found = slab
+            .iter_from(self.unlisted.start)
+            .take_while(|(number, _)| *number < self.unlisted.end);
+        let mut list = Vec::from_iter(
+            found
+                .take(count)
+                .map(|(number, ticket)| (ticket.token, number)),
+        );
+        self.unlisted.start = list
+            .get(count - 1)
+            .map_or(self.unlisted.end, |&(_, number)| number + 1);
         list.retain(|&(token, _)| token <= self.last_token);
         list.sort_unstable();
-        self.lists.extend((!list.is_empty()).then(|| Reverse(list.into())));
+        self.lists
+            .extend((!list.is_empty()).then(|| Reverse(list.into())));
     }
 
     /// Write the ticket with the next token. Return false if there is none.
     fn write_next(&mut self, slab: &Slab<Ticket>, keys: &Keys, image: &mut Vec<u8>) -> bool {
         let saved = self.saved.first_entry();
-        let first = self.lists.peek_mut().filter(|list| saved.as_ref().is_none_or(|it| list.0[0].0 <= *it.key()));
-        let listed =
-            first.and_then(
-                |mut list| if list.0.len() > 1 { list.0.pop_front() } else { PeekMut::pop(list).0.pop_front() },
-            );
-        match (saved.filter(|it| listed.is_none_or(|(token, _)| token == *it.key())), listed) {
+        let first = self
+            .lists
+            .peek_mut()
+            .filter(|list| saved.as_ref().is_none_or(|it| list.0[0].0 <= *it.key()));
+        let listed = first.and_then(|mut list| {
+            if list.0.len() > 1 {
+                list.0.pop_front()
+            } else {
+                PeekMut::pop(list).0.pop_front()
+            }
+        });
+        match (
+            saved.filter(|it| listed.is_none_or(|(token, _)| token == *it.key())),
+            listed,
+        ) {
             (Some(saved), _) => {
                 self.written_token = *saved.key();
                 image.append(&mut saved.remove());
             }
             (None, Some((token, number))) => {
-                assert_eq!(slab[number].token, token, "a ticket that has ended must have been saved");
+                assert_eq!(
+                    slab[number].token, token,
+                    "a ticket that has ended must have been saved"
+                );
                 self.written_token = token;
                 put_ticket(image, self.version, &slab[number], |cell| keys.bytes(cell));
             }
@@ -163,32 +204,65 @@ mod tests {
     impl Traffic {
         fn new() -> Self {
             let (mut table, mut batch) = (Table::new(0, Limits([1 << 30; 9])), Batch::default());
-            table.configure(Limits([1 << 30, 1 << 30, 1 << 30, 1 << 30, 0, 1 << 30, 0, 0, 0]), 0);
+            table.configure(
+                Limits([1 << 30, 1 << 30, 1 << 30, 1 << 30, 0, 1 << 30, 0, 0, 0]),
+                0,
+            );
             (1..=2).for_each(|client| batch.connect(client, client, b"", b"").unwrap());
             table.apply(&batch, 0, 0);
-            Traffic { table, random: 1, now: 0 }
+            Traffic {
+                table,
+                random: 1,
+                now: 0,
+            }
         }
 
         fn below(&mut self, end: u64) -> u64 {
-            self.random = self.random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
+            self.random = self
+                .random
+                .wrapping_mul(6364136223846793005)
+                .wrapping_add(1442695040888963407);
             (self.random >> 33) % end
         }
 
         fn send(&mut self, requests: usize) {
             for _ in 0..requests {
-                let (id, lease) = (1 + self.below(KEYS), (1 + self.below(9000) as u32).to_be_bytes());
-                let (key, other) = (format!("{id:04}").into_bytes(), format!("x{id:060}").into_bytes());
-                let token = self.table.tickets.get(self.table.ticket_of(&key)).map_or(1, |it| it.token).to_be_bytes();
+                let (id, lease) = (
+                    1 + self.below(KEYS),
+                    (1 + self.below(9000) as u32).to_be_bytes(),
+                );
+                let (key, other) = (
+                    format!("{id:04}").into_bytes(),
+                    format!("x{id:060}").into_bytes(),
+                );
+                let token = self
+                    .table
+                    .tickets
+                    .get(self.table.ticket_of(&key))
+                    .map_or(1, |it| it.token)
+                    .to_be_bytes();
                 let wait = 50_u32.to_be_bytes();
                 let (op, body) = match self.below(7) {
                     0 => (wire::RELEASE, [&token[..], &key].concat()),
                     1 => (wire::EXTEND, [&token[..], &lease, &key].concat()),
-                    2 => (wire::ACQUIRE_LIMITED, [&wait[..], &lease, &[0, 3], &key].concat()),
-                    3 => (wire::ACQUIRE_SET, [&wait[..], &lease, &[2, 4], &key, &[61], &other].concat()),
+                    2 => (
+                        wire::ACQUIRE_LIMITED,
+                        [&wait[..], &lease, &[0, 3], &key].concat(),
+                    ),
+                    3 => (
+                        wire::ACQUIRE_SET,
+                        [&wait[..], &lease, &[2, 4], &key, &[61], &other].concat(),
+                    ),
                     _ => (wire::ACQUIRE, [&wait[..], &lease, &key].concat()),
                 };
                 let (mut batch, length) = (Batch::default(), (8 + body.len() as u16).to_be_bytes());
-                batch.push(1 + self.below(2), FRAMES, &[&[op], &length, &id.to_be_bytes(), &body]).unwrap();
+                batch
+                    .push(
+                        1 + self.below(2),
+                        FRAMES,
+                        &[&[op], &length, &id.to_be_bytes(), &body],
+                    )
+                    .unwrap();
                 self.now += MS;
                 self.table.apply(&batch, 0, self.now);
                 self.table.forget_replies();
@@ -199,7 +273,14 @@ mod tests {
     #[test]
     fn a_copy_in_steps_is_the_table_as_it_was_at_the_start() {
         let mut traffic = Traffic::new();
-        for (step_bytes, requests) in [(1, 0), (1 << 20, 3000), (1, 3), (200, 10), (5000, 400), (1, 30)] {
+        for (step_bytes, requests) in [
+            (1, 0),
+            (1 << 20, 3000),
+            (1, 3),
+            (200, 10),
+            (5000, 400),
+            (1, 30),
+        ] {
             traffic.send(requests * 10);
             let (expected, mut image, mut steps) = (dump(&traffic.table), Vec::new(), 1);
             begin_dump(&mut traffic.table, &mut image);

@@ -22,10 +22,14 @@ impl Trims {
     pub fn is_due(&mut self, footprint_bytes: usize, now: u64) -> bool {
         self.peak_bytes = self.peak_bytes.max(footprint_bytes);
         let fall = self.peak_bytes - footprint_bytes;
-        let is_worthwhile = fall >= LEAST_BYTES.max(footprint_bytes / 8) && now.abs_diff(self.last_ns) >= INTERVAL_NS;
+        let is_worthwhile = fall >= LEAST_BYTES.max(footprint_bytes / 8)
+            && now.abs_diff(self.last_ns) >= INTERVAL_NS;
         let is_due = fall >= STEP_BYTES || is_worthwhile;
         if is_due {
-            *self = Trims { peak_bytes: footprint_bytes, last_ns: now };
+            *self = Trims {
+                peak_bytes: footprint_bytes,
+                last_ns: now,
+            };
         }
         is_due
     }
@@ -36,8 +40,15 @@ impl Table {
     /// if they end in random order, the last few free nearly all blocks.
     #[inline]
     pub fn footprint_bytes(&self) -> usize {
-        let slabs = self.tickets.bytes() + self.waiters.bytes() + self.queues.bytes() + self.sharing.holders.bytes();
-        slabs + self.keys.cell_bytes() + self.leases.bytes() + self.waits.bytes() + self.graces.bytes()
+        let slabs = self.tickets.bytes()
+            + self.waiters.bytes()
+            + self.queues.bytes()
+            + self.sharing.holders.bytes();
+        slabs
+            + self.keys.cell_bytes()
+            + self.leases.bytes()
+            + self.waits.bytes()
+            + self.graces.bytes()
     }
 }
 
@@ -48,9 +59,14 @@ mod tests {
     #[test]
     fn a_large_fall_is_returned_in_steps_and_bursts_only_now_and_then() {
         let mut trims = Trims::default();
-        let falling: Vec<_> = (0..=20).rev().filter(|&mib| trims.is_due(mib << 20, 0)).collect();
+        let falling: Vec<_> = (0..=20)
+            .rev()
+            .filter(|&mib| trims.is_due(mib << 20, 0))
+            .collect();
         assert_eq!(falling, [12, 4]);
-        let bursts: Vec<_> = (1..=1200).filter(|&ms| trims.is_due((ms as usize % 2) << 21, ms * MS)).collect();
+        let bursts: Vec<_> = (1..=1200)
+            .filter(|&ms| trims.is_due((ms as usize % 2) << 21, ms * MS))
+            .collect();
         assert_eq!(bursts, [500, 1000]);
     }
 }

@@ -141,7 +141,12 @@ impl Table {
         let link = self.waiters[number].link;
         self.touch(link);
         let waiter = self.give_up(number, "timed_out", now);
-        wire::reply(&mut self.links[link].out, wire::TIMED_OUT, waiter.request_id, &[]);
+        wire::reply(
+            &mut self.links[link].out,
+            wire::TIMED_OUT,
+            waiter.request_id,
+            &[],
+        );
         self.counts.count(waiter.op(), Answer::TimedOut);
         self.counts.waits[1].add(now.saturating_sub(waiter.arrived_ns));
         self.hand_on(waiter.keys.cells(), now);
@@ -157,14 +162,18 @@ impl Table {
             && waiter.link != NONE
             && !self.is_held_back(waiter)
             && waiter.keys.cells().iter().all(|&cell| {
-                self.has_room(cell, waiter.keys.limit()) && self.queues[self.keys[cell].queue].first() == number
+                self.has_room(cell, waiter.keys.limit())
+                    && self.queues[self.keys[cell].queue].first() == number
             })
     }
 
     /// Return the first attached waiter of the key in `cell`, or `NONE`. The cell may be gone.
     #[inline(always)]
     pub(crate) fn first_waiter(&self, cell: u32) -> u32 {
-        self.keys.get(cell).and_then(|cell| self.queues.get(cell.queue)).map_or(NONE, |queue| queue.first())
+        self.keys
+            .get(cell)
+            .and_then(|cell| self.queues.get(cell.queue))
+            .map_or(NONE, |queue| queue.first())
     }
 
     /// Grant keys to eligible waiters in arrival order. Then remove the table entries for keys that
@@ -176,8 +185,13 @@ impl Table {
                 self.grant(first, now);
             }
         } else {
-            let firsts = cells.iter().map(|&cell| self.first_waiter(cell)).filter(|&first| first != NONE);
-            let mut firsts: Vec<_> = firsts.map(|first| (self.waiters[first].joined, first)).collect();
+            let firsts = cells
+                .iter()
+                .map(|&cell| self.first_waiter(cell))
+                .filter(|&first| first != NONE);
+            let mut firsts: Vec<_> = firsts
+                .map(|first| (self.waiters[first].joined, first))
+                .collect();
             firsts.sort_unstable();
             firsts.dedup();
             for (_, first) in firsts {
@@ -203,17 +217,39 @@ impl Table {
         self.touch(link);
         let waiter = self.leave(number);
         let (op, waited_ns) = (waiter.op(), now.saturating_sub(waiter.arrived_ns));
-        let shared = if let Names::Shared { cell, .. } = waiter.keys { cell } else { NONE };
-        let token = self.hold(waiter.keys, waiter.client, waiter.request_id, waiter.lease_ms, now);
+        let shared = if let Names::Shared { cell, .. } = waiter.keys {
+            cell
+        } else {
+            NONE
+        };
+        let token = self.hold(
+            waiter.keys,
+            waiter.client,
+            waiter.request_id,
+            waiter.lease_ms,
+            now,
+        );
         let waited_ms = u32::try_from(waited_ns / MS).unwrap_or(u32::MAX);
-        wire::granted(&mut self.links[link].out, waiter.request_id, token, waited_ms);
+        wire::granted(
+            &mut self.links[link].out,
+            waiter.request_id,
+            token,
+            waited_ms,
+        );
         self.counts.count(op, Answer::Granted);
         self.counts.handoffs += 1;
         self.counts.waits[0].add(waited_ns);
         shared
     }
 
-    pub fn overloaded(&mut self, link: u32, op: Op, request_id: u64, resource: &'static str, limit: u64) {
+    pub fn overloaded(
+        &mut self,
+        link: u32,
+        op: Op,
+        request_id: u64,
+        resource: &'static str,
+        limit: u64,
+    ) {
         wire::reply(&mut self.links[link].out, wire::OVERLOADED, request_id, &[]);
         self.counts.count(op, Answer::Overloaded);
         self.counts.tell(|| Event::Limit(resource, limit));

@@ -1,12 +1,15 @@
 //! Parses requests from version 4 and 5 frames and from log entries, and encodes replies.
 
-use crate::constants_gen::{client_body_bytes, HOLDER_LIMIT_MIN, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN};
+use crate::constants_gen::{
+    client_body_bytes, HOLDER_LIMIT_MIN, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN,
+};
 pub use crate::constants_gen::{
-    HEADER_BYTES, OP_ACQUIRE as ACQUIRE, OP_ACQUIRE_LIMITED as ACQUIRE_LIMITED, OP_ACQUIRE_SET as ACQUIRE_SET,
-    OP_CANCEL as CANCEL, OP_EXTEND as EXTEND, OP_INSPECT as INSPECT, OP_PING as PING, OP_RELEASE as RELEASE,
-    REPLY_CANCELLED as CANCELLED, REPLY_DROPPED as DROPPED, REPLY_EXTENDED as EXTENDED, REPLY_GRANTED as GRANTED,
-    REPLY_NOT_HELD as NOT_HELD, REPLY_OVERLOADED as OVERLOADED, REPLY_RELEASED as RELEASED,
-    REPLY_TIMED_OUT as TIMED_OUT, SET_KEYS_MAX,
+    HEADER_BYTES, OP_ACQUIRE as ACQUIRE, OP_ACQUIRE_LIMITED as ACQUIRE_LIMITED,
+    OP_ACQUIRE_SET as ACQUIRE_SET, OP_CANCEL as CANCEL, OP_EXTEND as EXTEND, OP_INSPECT as INSPECT,
+    OP_PING as PING, OP_RELEASE as RELEASE, REPLY_CANCELLED as CANCELLED, REPLY_DROPPED as DROPPED,
+    REPLY_EXTENDED as EXTENDED, REPLY_GRANTED as GRANTED, REPLY_NOT_HELD as NOT_HELD,
+    REPLY_OVERLOADED as OVERLOADED, REPLY_RELEASED as RELEASED, REPLY_TIMED_OUT as TIMED_OUT,
+    SET_KEYS_MAX,
 };
 
 // These codes are not part of the protocol. They match those in `protocol/commands.py`.
@@ -39,7 +42,12 @@ pub struct Command {
 impl Command {
     /// Return a command that has no arguments, such as a disconnect.
     pub fn bare(op: u8) -> Self {
-        Command { op, request_id: 0, operand: 0, tail: (0, 0) }
+        Command {
+            op,
+            request_id: 0,
+            operand: 0,
+            tail: (0, 0),
+        }
     }
 
     pub fn tail<'a>(&self, payload: &'a [u8]) -> &'a [u8] {
@@ -95,16 +103,23 @@ pub fn is_sharing_op(op: u8) -> bool {
 /// frame doesn't depend on reading the one before it.
 #[inline(always)]
 pub fn read_uniform(data: &[u8], mut at: usize, commands: &mut Vec<Command>) -> usize {
-    let Some(&[_, 0, body]) = data[at..].first_chunk() else { return at };
+    let Some(&[_, 0, body]) = data[at..].first_chunk() else {
+        return at;
+    };
     if !(FIXED + 1..=FIXED + KEY_BYTES_MAX).contains(&body.into()) {
         return at;
     }
     for frame in data[at..].chunks_exact(HEADER_BYTES + usize::from(body)) {
-        let &[op @ (ACQUIRE | RELEASE), 0, length, ..] = frame else { break };
+        let &[op @ (ACQUIRE | RELEASE), 0, length, ..] = frame else {
+            break;
+        };
         if length != body {
             break;
         }
-        let tail = ((at + HEADER_BYTES + FIXED) as u32, (at + frame.len()) as u32);
+        let tail = (
+            (at + HEADER_BYTES + FIXED) as u32,
+            (at + frame.len()) as u32,
+        );
         commands.push(Command {
             op,
             request_id: u64_at(frame, HEADER_BYTES),
@@ -124,7 +139,9 @@ pub fn frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
         return Frame::Incomplete;
     }
     let op = data[at];
-    let Some((low, high)) = client_body_bytes(op) else { return Frame::Invalid };
+    let Some((low, high)) = client_body_bytes(op) else {
+        return Frame::Invalid;
+    };
     if is_sharing_op(op) && !may_share {
         return Frame::Invalid;
     }
@@ -143,27 +160,42 @@ pub fn frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
     if op == PING {
         return Frame::Ping(u64_at(data, body));
     }
-    let (operand, tail) = if op == INSPECT { (0, body + 8) } else { (u64_at(data, body + 8), body + FIXED) };
+    let (operand, tail) = if op == INSPECT {
+        (0, body + 8)
+    } else {
+        (u64_at(data, body + 8), body + FIXED)
+    };
     let tail = tail..body + length;
     if op == ACQUIRE_LIMITED && u16_at(data, tail.start) < HOLDER_LIMIT_MIN {
         return Frame::Invalid;
     }
-    if op == ACQUIRE_SET && !(usize::from(data[tail.start]) >= SET_KEYS_MIN && are_keys(&data[tail.clone()])) {
+    if op == ACQUIRE_SET
+        && !(usize::from(data[tail.start]) >= SET_KEYS_MIN && are_keys(&data[tail.clone()]))
+    {
         return Frame::Invalid;
     }
-    let command = Command { op, request_id: u64_at(data, body), operand, tail: (tail.start as u32, tail.end as u32) };
+    let command = Command {
+        op,
+        request_id: u64_at(data, body),
+        operand,
+        tail: (tail.start as u32, tail.end as u32),
+    };
     Frame::Request(command, HEADER_BYTES + length)
 }
 
 /// Whether `tail` is a key count followed by 1 to 16 keys in ascending order.
 pub fn are_keys(tail: &[u8]) -> bool {
-    let Some((&count, mut rest)) = tail.split_first() else { return false };
+    let Some((&count, mut rest)) = tail.split_first() else {
+        return false;
+    };
     if count == 0 || usize::from(count) > SET_KEYS_MAX {
         return false;
     }
     let mut before: &[u8] = b"";
     for _ in 0..count {
-        let Some((&length, more)) = rest.split_first() else { return false };
+        let Some((&length, more)) = rest.split_first() else {
+            return false;
+        };
         let length = usize::from(length);
         if length > KEY_BYTES_MAX || length > more.len() || &more[..length] <= before {
             return false;
@@ -185,7 +217,13 @@ pub fn keys(tail: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
 }
 
 /// Parse the frames in `data[at..end]`, skipping pings. Return false if any frame is invalid.
-pub fn read_frames(data: &[u8], mut at: usize, end: usize, may_share: bool, commands: &mut Vec<Command>) -> bool {
+pub fn read_frames(
+    data: &[u8],
+    mut at: usize,
+    end: usize,
+    may_share: bool,
+    commands: &mut Vec<Command>,
+) -> bool {
     loop {
         at = read_uniform(&data[..end], at, commands);
         match frame(data, at, end, may_share) {

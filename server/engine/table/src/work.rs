@@ -12,7 +12,13 @@ impl Table {
     /// Decide how many of a client's commands to accept, and return that number and their total
     /// cost. `room` is the remaining work budget. The last accepted command may take the total over
     /// budget.
-    pub fn fit_to_budget(&self, client: u64, commands: &[Command], data: &[u8], room: usize) -> (usize, usize) {
+    pub fn fit_to_budget(
+        &self,
+        client: u64,
+        commands: &[Command],
+        data: &[u8],
+        room: usize,
+    ) -> (usize, usize) {
         let (mut count, mut cost) = (0, 0);
         for command in commands {
             count += 1;
@@ -26,14 +32,22 @@ impl Table {
 
     fn cost(&self, client: u64, command: &Command, tail: &[u8]) -> usize {
         match command.op {
-            wire::ACQUIRE if command.operand >> 32 != 0 && self.keys.find(tail) != NONE => JOIN_COST,
+            wire::ACQUIRE if command.operand >> 32 != 0 && self.keys.find(tail) != NONE => {
+                JOIN_COST
+            }
             wire::ACQUIRE_SET => JOIN_COST + usize::from(tail[0]),
             wire::ACQUIRE_LIMITED => JOIN_COST,
             wire::INSPECT => WORK_PER_INSPECT,
             wire::RELEASE => 1 + self.cost_of_release(tail),
-            wire::RELEASE_KEYS => 1 + wire::keys(tail).next().map_or(0, |key| self.cost_of_release(key)),
+            wire::RELEASE_KEYS => {
+                1 + wire::keys(tail)
+                    .next()
+                    .map_or(0, |key| self.cost_of_release(key))
+            }
             wire::CANCEL => {
-                let cells = self.waiters_of(client, command.operand).flat_map(|it| self.waiters[it].keys.cells());
+                let cells = self
+                    .waiters_of(client, command.operand)
+                    .flat_map(|it| self.waiters[it].keys.cells());
                 1 + cells.map(|&cell| 1 + self.cost_behind(cell)).sum::<usize>()
             }
             _ => 1,
@@ -41,10 +55,16 @@ impl Table {
     }
 
     fn cost_of_release(&self, key: &[u8]) -> usize {
-        let Some(ticket) = self.tickets.get(self.ticket_of(key)) else { return 0 };
+        let Some(ticket) = self.tickets.get(self.ticket_of(key)) else {
+            return 0;
+        };
         match &ticket.keys {
             &Names::One(cell) if self.keys[cell].queue == NONE => 0,
-            keys => keys.cells().iter().map(|&cell| self.cost_of_next(cell)).sum(),
+            keys => keys
+                .cells()
+                .iter()
+                .map(|&cell| self.cost_of_next(cell))
+                .sum(),
         }
     }
 

@@ -25,44 +25,73 @@ pub const NEXT: &[u8] = b"NEXT";
 /// The first byte sets the size of each read. If its top bit is set, the hello gets the right MAC, so
 /// that the fuzzer reaches the code behind the handshake.
 pub fn handshake(input: &[u8]) -> bool {
-    let Some((&control, data)) = input.split_first() else { return false };
+    let Some((&control, data)) = input.split_first() else {
+        return false;
+    };
     let limits = Settings::load(&Given::default()).unwrap().limits;
     let secrets = vec![Secret::new("fuzzer", SECRET).unwrap()];
     let mut dispatcher = Dispatcher::new(
         limits,
         secrets,
-        Logger::new(drop, std::time::SystemTime::now, control & 1 == 1, Level::Debug),
+        Logger::new(
+            drop,
+            std::time::SystemTime::now,
+            control & 1 == 1,
+            Level::Debug,
+        ),
         1,
         0,
     );
     let handle = dispatcher.open((), "peer".into(), "tcp", Default::default(), 0);
     let mut data = data.to_vec();
-    let hello_end = data.get(2).map_or(0, |&length| HEADER_BYTES + usize::from(length));
+    let hello_end = data
+        .get(2)
+        .map_or(0, |&length| HEADER_BYTES + usize::from(length));
     let is_signed = control >= 0x80 && (MAC.end..=data.len()).contains(&hello_end);
     if is_signed {
         let greeting = dispatcher.connections[handle].output().1;
-        let covered =
-            [MAC_CONTEXT_CLIENT, greeting, &data[HEADER_BYTES..MAC.start], &data[MAC.end..hello_end]].concat();
-        data[MAC].copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), &covered).as_ref());
+        let covered = [
+            MAC_CONTEXT_CLIENT,
+            greeting,
+            &data[HEADER_BYTES..MAC.start],
+            &data[MAC.end..hello_end],
+        ]
+        .concat();
+        data[MAC].copy_from_slice(
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), &covered).as_ref(),
+        );
     }
     for part in data.chunks(1 + usize::from(control & 0x7F)) {
         dispatcher.feed(handle, part, 0);
         dispatcher.end_turn(0);
     }
     dispatcher.end_turn(60_000_000_000);
-    assert!(matches!(dispatcher.connections[handle].state, State::Lingering { .. } | State::Closed));
+    assert!(matches!(
+        dispatcher.connections[handle].state,
+        State::Lingering { .. } | State::Closed
+    ));
     assert!(dispatcher.handshakes.is_empty() && dispatcher.table().connections.is_empty());
 
-    let (mut output, mut ops) = (&dispatcher.connections[handle].output().1[GREETING_BYTES..], Vec::new());
+    let (mut output, mut ops) = (
+        &dispatcher.connections[handle].output().1[GREETING_BYTES..],
+        Vec::new(),
+    );
     while let Some((&[op, high, low], rest)) = output.split_first_chunk() {
-        let (length, (least, most)) = (usize::from(u16::from_be_bytes([high, low])), server_body_bytes(op).unwrap());
+        let (length, (least, most)) = (
+            usize::from(u16::from_be_bytes([high, low])),
+            server_body_bytes(op).unwrap(),
+        );
         assert!((least..=most).contains(&length));
         output = &rest[length..];
         ops.push(op);
     }
     assert!(output.is_empty() && ops.last() == Some(&REPLY_ERROR));
     let is_welcomed = ops[0] == REPLY_WELCOME;
-    assert!(if is_welcomed { is_signed } else { ops.len() == 1 });
+    assert!(if is_welcomed {
+        is_signed
+    } else {
+        ops.len() == 1
+    });
     is_welcomed
 }
 
@@ -72,7 +101,10 @@ pub fn http(data: &[u8]) -> bool {
         assert!(data.len() < 16_384, "the server would keep reading");
         return false;
     };
-    assert_eq!(ticketingd::http::parse(&[data, b"more"].concat()).map(|it| it.page), Some(request.page));
+    assert_eq!(
+        ticketingd::http::parse(&[data, b"more"].concat()).map(|it| it.page),
+        Some(request.page)
+    );
     true
 }
 
@@ -84,29 +116,49 @@ pub fn http(data: &[u8]) -> bool {
 pub fn certificates(input: &[u8]) -> bool {
     assert!(pem::certificates(input).map_or(true, |found| !found.is_empty()));
     _ = pem::key(input);
-    let Some((&count, mut rest)) = input.split_first() else { return false };
+    let Some((&count, mut rest)) = input.split_first() else {
+        return false;
+    };
     let mut parts = Vec::new();
     while let Some(end) = rest.windows(NEXT.len()).position(|it| it == NEXT) {
         parts.push(CertificateDer::from(&rest[..end]));
         rest = &rest[end + NEXT.len()..];
     }
     parts.push(rest.into());
-    let Some((file, [client, sent @ ..])) = parts.split_at_checked(count.into()) else { return false };
+    let Some((file, [client, sent @ ..])) = parts.split_at_checked(count.into()) else {
+        return false;
+    };
     let trusted = Vec::from_iter(file.iter().filter_map(|it| Certificate::parse_trusted(it)));
     let parsed = Certificate::parse(client);
-    let start = trusted.iter().take(1).chain(&parsed).map(|it| it.not_before).max();
+    let start = trusted
+        .iter()
+        .take(1)
+        .chain(&parsed)
+        .map(|it| it.not_before)
+        .max();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(start.unwrap_or(0) + 3_600));
     #[allow(deprecated)]
-    let clients = Clients::new(trusted, rustls::crypto::ring::default_provider().signature_verification_algorithms);
+    let clients = Clients::new(
+        trusted,
+        rustls::crypto::ring::default_provider().signature_verification_algorithms,
+    );
     if let Err(error) = clients.verify_client_cert(client, sent, now) {
-        assert!(!explain(&error).contains(char::is_control), "the reason would break a line of the log");
+        assert!(
+            !explain(&error).contains(char::is_control),
+            "the reason would break a line of the log"
+        );
         return false;
     }
     assert!(parsed.is_some_and(|it| (it.not_before..=it.not_after).contains(&now.as_secs())));
     let mut forged = client.to_vec();
     *forged.last_mut().unwrap() ^= 1;
     let is_forged_listed = file.iter().any(|it| it.starts_with(&forged));
-    let is_forged_admitted = clients.verify_client_cert(&forged.into(), sent, now).is_ok();
-    assert!(is_forged_listed || !is_forged_admitted, "the signature wasn't checked");
+    let is_forged_admitted = clients
+        .verify_client_cert(&forged.into(), sent, now)
+        .is_ok();
+    assert!(
+        is_forged_listed || !is_forged_admitted,
+        "the signature wasn't checked"
+    );
     true
 }

@@ -11,14 +11,34 @@ use ticketing_node::peers::round_trips::RoundTrip;
 use ticketing_node::raft::messages::Body;
 
 const SECRET: &[u8] = b"the secret of the fuzzer";
-const OPENING: Opening = Opening { channel: CHANNEL_BULK, pair: 1, nonce: [2; NONCE_BYTES] };
+const OPENING: Opening = Opening {
+    channel: CHANNEL_BULK,
+    pair: 1,
+    nonce: [2; NONCE_BYTES],
+};
 
 /// Return the handshake of the node in slot 4 of 5, which has been dialled.
 fn listener() -> Handshake {
-    let (cluster_id, client_address, console_address, extras, serves_version_3) = Default::default();
-    let hello = PeerHello { node_id: 1, slot: 4, cluster_id, is_empty: true, client_address, versions: (1, 2), extras };
-    let own =
-        Card { hello, run: 1, slots: 5, wanted_slot: ANY_SLOT, console_address, serves_version_3, protection: None };
+    let (cluster_id, client_address, console_address, extras, serves_version_3) =
+        Default::default();
+    let hello = PeerHello {
+        node_id: 1,
+        slot: 4,
+        cluster_id,
+        is_empty: true,
+        client_address,
+        versions: (1, 2),
+        extras,
+    };
+    let own = Card {
+        hello,
+        run: 1,
+        slots: 5,
+        wanted_slot: ANY_SLOT,
+        console_address,
+        serves_version_3,
+        protection: None,
+    };
     Handshake::new(OPENING, own, vec![SECRET.into()])
 }
 
@@ -28,7 +48,9 @@ pub fn encode(decoded: &Decoded) -> Vec<u8> {
         Decoded::Raft(message) => frames::encode(&mut out, message),
         Decoded::Found(found) => frames::encode_found(&mut out, found),
         Decoded::Incoming(message, size) => {
-            let Body::InstallSnapshot(offer) = &message.body else { panic!("a file follows only a snapshot") };
+            let Body::InstallSnapshot(offer) = &message.body else {
+                panic!("a file follows only a snapshot")
+            };
             frames::encode_snapshot(&mut out, message.term, offer, *size);
         }
     }
@@ -49,7 +71,10 @@ pub fn frames(input: &[u8]) -> usize {
     reader.bytes_max = FRAME_BYTES_MAX;
     for part in stream.chunks(1 + usize::from(input[0] & 0x7F)) {
         reader.feed(part);
-        assert!(!matches!(is_greeted(reader.unread()), Ok(true)) || reader.unread().starts_with(b"TICKET"));
+        assert!(
+            !matches!(is_greeted(reader.unread()), Ok(true))
+                || reader.unread().starts_with(b"TICKET")
+        );
         loop {
             match reader.next_frame() {
                 Ok(Some(frame)) => check_frame(frame, &mut stranger),
@@ -64,12 +89,22 @@ pub fn frames(input: &[u8]) -> usize {
 
 fn check_frame(frame: Frame, stranger: &mut Handshake) {
     _ = stranger.receive(frame);
-    assert!(stranger.peer.is_none(), "a peer was authenticated without the secret");
+    assert!(
+        stranger.peer.is_none(),
+        "a peer was authenticated without the secret"
+    );
     _ = RoundTrip::default().receive(frame, &mut Vec::new(), 1);
     if let Ok(decoded) = frames::decode(frame, 1, 2) {
         // A flag may have any value but 0, so only the second decoding has to give the same.
         let encoded = encode(&decoded);
-        let again = frames::decode(Frame { kind: frame.kind, body: &encoded[FRAME_HEADER_HEAD_BYTES + 1..] }, 1, 2);
+        let again = frames::decode(
+            Frame {
+                kind: frame.kind,
+                body: &encoded[FRAME_HEADER_HEAD_BYTES + 1..],
+            },
+            1,
+            2,
+        );
         assert_eq!(format!("{:?}", again.unwrap()), format!("{decoded:?}"));
     }
 }
@@ -77,28 +112,50 @@ fn check_frame(frame: Frame, stranger: &mut Handshake) {
 /// Present bytes as the card of a dialer that knows the secret, and return whether the dialer is admitted.
 pub fn card(card: &[u8]) -> bool {
     let is_admitted = card_on(CHANNEL_BULK, card);
-    assert_eq!(card_on(CHANNEL_RELAY, card), is_admitted, "a relay has other rules for its handshake");
+    assert_eq!(
+        card_on(CHANNEL_RELAY, card),
+        is_admitted,
+        "a relay has other rules for its handshake"
+    );
     is_admitted
 }
 
 fn card_on(channel: u8, card: &[u8]) -> bool {
     let (mut listener, opening) = (listener(), Opening { channel, ..OPENING }.encode());
-    let answer = listener.receive(Frame { kind: FRAME_HELLO, body: &opening }).unwrap();
+    let answer = listener
+        .receive(Frame {
+            kind: FRAME_HELLO,
+            body: &opening,
+        })
+        .unwrap();
     let transcript = [frames::frame(FRAME_HELLO, &[&opening]), answer].concat();
     let mut prove = |card: &[u8]| {
-        let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), &[DIALER_CONTEXT, &transcript, card].concat());
-        listener.receive(Frame { kind: FRAME_PROOF, body: &[mac.as_ref(), card].concat() })
+        let mac = hmac::sign(
+            &hmac::Key::new(hmac::HMAC_SHA256, SECRET),
+            &[DIALER_CONTEXT, &transcript, card].concat(),
+        );
+        listener.receive(Frame {
+            kind: FRAME_PROOF,
+            body: &[mac.as_ref(), card].concat(),
+        })
     };
     prove(&[]).unwrap();
     let is_admitted = prove(card).is_ok();
     if let Some(peer) = listener.peer {
-        assert!(!is_admitted || (peer.slots == 5 && peer.hello.slot < 4), "{peer:?}");
+        assert!(
+            !is_admitted || (peer.slots == 5 && peer.hello.slot < 4),
+            "{peer:?}"
+        );
         assert_eq!(Card::decode(&peer.encode()).unwrap(), peer);
         if let Some(address) = relayed_client(&peer, Some(&peer), PROTECTION_TLS) {
             assert_eq!(peer.protection, Some(PROTECTION_TLS));
-            assert!(address.is_ascii() && !address.contains(|it: char| it.is_control() || it == ' '), "{address:?}");
+            assert!(
+                address.is_ascii() && !address.contains(|it: char| it.is_control() || it == ' '),
+                "{address:?}"
+            );
         }
-        for (connected, protection) in [(None, PROTECTION_TLS), (Some(&peer), PROTECTION_NO_RELAYS)] {
+        for (connected, protection) in [(None, PROTECTION_TLS), (Some(&peer), PROTECTION_NO_RELAYS)]
+        {
             assert_eq!(relayed_client(&peer, connected, protection), None);
         }
     }

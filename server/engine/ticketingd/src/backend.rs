@@ -9,8 +9,12 @@ use ticketing_node::dispatcher::{Connection, Dispatcher, Memory, MemoryDispatche
 use ticketing_table::table::MS;
 
 const US: u64 = MS / 1000;
-const FSYNC_BOUNDS_US: [u64; 11] = [100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 1_000_000];
-const SNAPSHOT_BOUNDS_MS: [u64; 9] = [100, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000];
+const FSYNC_BOUNDS_US: [u64; 11] = [
+    100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 1_000_000,
+];
+const SNAPSHOT_BOUNDS_MS: [u64; 9] = [
+    100, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000,
+];
 
 /// Gets a snapshot's file, or the reason why none was made, at the end of some turn.
 pub type SnapshotWaiter = Receiver<Result<File, String>>;
@@ -108,8 +112,19 @@ pub struct Pause {
 
 impl Pause {
     pub fn of<S>(dispatcher: &Dispatcher<S, impl Mode>, is_restore: bool, now: u64) -> Self {
-        let left_ns = dispatcher.table().grace_until.unwrap_or(0).saturating_sub(dispatcher.mode.table_time(now));
-        Pause { reason: if is_restore { "restore" } else { "restart_grace" }, left_ns }
+        let left_ns = dispatcher
+            .table()
+            .grace_until
+            .unwrap_or(0)
+            .saturating_sub(dispatcher.mode.table_time(now));
+        Pause {
+            reason: if is_restore {
+                "restore"
+            } else {
+                "restart_grace"
+            },
+            left_ns,
+        }
     }
 }
 
@@ -148,7 +163,11 @@ pub struct Durations {
 impl Durations {
     fn new(bounds: &[u64], unit_ns: u64) -> Self {
         let bounds_ns = bounds.iter().map(|bound| bound * unit_ns).collect();
-        Durations { bounds_ns, counts: vec![0; bounds.len() + 1], sum_ns: 0 }
+        Durations {
+            bounds_ns,
+            counts: vec![0; bounds.len() + 1],
+            sum_ns: 0,
+        }
     }
 
     pub fn add(&mut self, value_ns: u64) {
@@ -170,7 +189,16 @@ pub struct NodeCounts {
 
 impl NodeCounts {
     pub fn new(wal_bytes: u64, disk_room_bytes: usize) -> Self {
-        let (fsyncs, snapshots) = (Durations::new(&FSYNC_BOUNDS_US, US), Durations::new(&SNAPSHOT_BOUNDS_MS, MS));
-        NodeCounts { fsyncs, snapshots, leader_changes: 0, wal_bytes, disk_room_bytes }
+        let (fsyncs, snapshots) = (
+            Durations::new(&FSYNC_BOUNDS_US, US),
+            Durations::new(&SNAPSHOT_BOUNDS_MS, MS),
+        );
+        NodeCounts {
+            fsyncs,
+            snapshots,
+            leader_changes: 0,
+            wal_bytes,
+            disk_room_bytes,
+        }
     }
 }

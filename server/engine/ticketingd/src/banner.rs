@@ -17,26 +17,65 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     let [listen, http_listen, admin_listen] = server.addresses();
     let (mode, peers) = (settings.mode(), server.peer_addresses.clone());
     let is_new = server.core.node().is_some_and(|node| node.is_new);
-    let url = match listen.iter().find(|address| !address.is_unix()).unwrap_or(&listen[0]) {
+    let url = match listen
+        .iter()
+        .find(|address| !address.is_unix())
+        .unwrap_or(&listen[0])
+    {
         Address::Unix(path) => format!("ticketing+unix://{path}"),
-        address => format!("ticketing{}://{}", if settings.tls.is_some() { "s" } else { "" }, address.reachable()),
+        address => format!(
+            "ticketing{}://{}",
+            if settings.tls.is_some() { "s" } else { "" },
+            address.reachable()
+        ),
     };
     if let Some(path) = &settings.ready_file {
         let lines = (listen.iter().map(|address| format!("listen={address}\n")))
-            .chain(http_listen.iter().map(|address| format!("http-listen={address}\n")))
-            .chain(admin_listen.iter().map(|address| format!("admin-listen={address}\n")))
+            .chain(
+                http_listen
+                    .iter()
+                    .map(|address| format!("http-listen={address}\n")),
+            )
+            .chain(
+                admin_listen
+                    .iter()
+                    .map(|address| format!("admin-listen={address}\n")),
+            )
             .chain(peers.iter().map(|address| format!("peer={address}\n")))
-            .chain(settings.cluster.iter().map(|cluster| format!("slot={}\n", cluster.slot)));
-        write_whole(path, &format!("url={url}\n{}mode={mode}\npid={}\n", joined(lines, ""), std::process::id()))
-            .map_err(|error| {
-                let text = format!("--ready-file must be a file that the server can write (got {path:?}: {error})");
-                Failure::caused_by(&error, Failure::Settings, text)
-            })?;
+            .chain(
+                settings
+                    .cluster
+                    .iter()
+                    .map(|cluster| format!("slot={}\n", cluster.slot)),
+            );
+        write_whole(
+            path,
+            &format!(
+                "url={url}\n{}mode={mode}\npid={}\n",
+                joined(lines, ""),
+                std::process::id()
+            ),
+        )
+        .map_err(|error| {
+            let text = format!(
+                "--ready-file must be a file that the server can write (got {path:?}: {error})"
+            );
+            Failure::caused_by(&error, Failure::Settings, text)
+        })?;
     }
     let names = settings.access.secrets.iter().map(|secret| &secret.name);
-    let checks_clients = settings.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some());
-    let page = |name| http_listen.first().map(|address| format!("http://{}/{name}", address.reachable()));
-    let console = page("").filter(|_| settings.status.has_console).unwrap_or_default();
+    let checks_clients = settings
+        .tls
+        .as_ref()
+        .is_some_and(|tls| tls.client_ca.is_some());
+    let page = |name| {
+        http_listen
+            .first()
+            .map(|address| format!("http://{}/{name}", address.reachable()))
+    };
+    let console = page("")
+        .filter(|_| settings.status.has_console)
+        .unwrap_or_default();
     if settings.logs_json {
         let mut fields = vec![
             ("version", Value::text(VERSION)),
@@ -46,7 +85,10 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             ("listen", Value::list(&listen)),
             ("console", Value::text(&console)),
             ("admin_listen", Value::list(&admin_listen)),
-            ("restart_grace_s", Value::seconds(settings.limits.restart_grace_ms * 1_000_000)),
+            (
+                "restart_grace_s",
+                Value::seconds(settings.limits.restart_grace_ms * 1_000_000),
+            ),
             ("secrets", Value::list(names)),
             ("tls", Value::plain(settings.tls.is_some())),
             ("client_certificates", Value::plain(checks_clients)),
@@ -58,16 +100,21 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             ]);
         }
         if let Some(cluster) = &settings.cluster {
-            fields.extend([("slot", Value::plain(cluster.slot)), ("peers", Value::list(&peers))]);
+            fields.extend([
+                ("slot", Value::plain(cluster.slot)),
+                ("peers", Value::list(&peers)),
+            ]);
         }
         server.log.always(Level::Info, "started", "", fields);
         return Ok(());
     }
-    let clients = listen.iter().map(|address| match settings.tls.is_some() && !address.is_unix() {
-        true if checks_clients => format!("{address} (TLS with client certificates)"),
-        true => format!("{address} (TLS)"),
-        false => format!("{address} (no TLS)"),
-    });
+    let clients = listen.iter().map(
+        |address| match settings.tls.is_some() && !address.is_unix() {
+            true if checks_clients => format!("{address} (TLS with client certificates)"),
+            true => format!("{address} (TLS)"),
+            false => format!("{address} (no TLS)"),
+        },
+    );
     let secret = match settings.access.secrets.len() {
         0 => "none: every program on this machine can take and release locks".into(),
         _ => format!("set ({})", joined(names, ", ")),
@@ -75,22 +122,41 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
     let rows = [
         ("clients", joined(clients, ", ")),
         // The clients of a cluster need every node's address.
-        ("url", if settings.cluster.is_some() { String::new() } else { url }),
+        (
+            "url",
+            if settings.cluster.is_some() {
+                String::new()
+            } else {
+                url
+            },
+        ),
         ("mode", describe_mode(settings, is_new)),
         ("peers", joined(&peers, ", ")),
         ("secret", secret),
         ("metrics", page("metrics").unwrap_or_else(|| "off".into())),
-        ("status", page("status").filter(|_| settings.status.is_on).unwrap_or_default()),
+        (
+            "status",
+            page("status")
+                .filter(|_| settings.status.is_on)
+                .unwrap_or_default(),
+        ),
         ("console", console),
         ("admin", joined(&admin_listen, ", ")),
     ];
-    let rows =
-        rows.iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| format!("  {name:<10} {value}\n"));
+    let rows = rows
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| format!("  {name:<10} {value}\n"));
     let state = match settings.cluster {
-        Some(_) => "has started, and will serve clients as soon as a majority of the nodes is running",
+        Some(_) => {
+            "has started, and will serve clients as soon as a majority of the nodes is running"
+        }
         None => "is ready",
     };
-    server.log.raw(format!("ticketingd {VERSION} {state}\n{}", joined(rows, "")));
+    server.log.raw(format!(
+        "ticketingd {VERSION} {state}\n{}",
+        joined(rows, "")
+    ));
     Ok(())
 }
 
@@ -103,13 +169,21 @@ fn describe_mode(settings: &Settings, is_new: bool) -> String {
         return format!("memory: a restart forgets tickets and queues; {grants}");
     };
     let (mode, newcomer) = match &settings.cluster {
-        Some(it) => {
-            (format!("cluster: slot {} of {}", it.slot, it.peers.len()), "if all nodes are empty, their new cluster")
-        }
+        Some(it) => (
+            format!("cluster: slot {} of {}", it.slot, it.peers.len()),
+            "if all nodes are empty, their new cluster",
+        ),
         None => ("durable: a restart forgets nothing".into(), "the server"),
     };
-    let new = format!("\n{:13}the directory is new: {newcomer} knows no older tickets, and {grants}", "");
-    format!("{mode}; data is in {}{}", path.display(), if is_new { &new } else { "" })
+    let new = format!(
+        "\n{:13}the directory is new: {newcomer} knows no older tickets, and {grants}",
+        ""
+    );
+    format!(
+        "{mode}; data is in {}{}",
+        path.display(),
+        if is_new { &new } else { "" }
+    )
 }
 
 /// Write a file in one step, so that no script reads half of it.

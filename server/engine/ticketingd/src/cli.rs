@@ -64,17 +64,26 @@ enum Action {
 
 pub fn main() -> ExitCode {
     system::use_built_in_resolver();
-    if std::env::args_os().nth(1).is_some_and(|word| word == "admin") {
+    if std::env::args_os()
+        .nth(1)
+        .is_some_and(|word| word == "admin")
+    {
         return admin_cli::main();
     }
     signals::catch_reload();
     // A server whose state may be half changed could grant a key twice, so any panic stops it.
     std::panic::set_hook(Box::new(|panic| {
-        threads::end_log(format!("ticketingd: this is a bug, please report it:\n{panic}\n"));
+        threads::end_log(format!(
+            "ticketingd: this is a bug, please report it:\n{panic}\n"
+        ));
         std::process::exit(1);
     }));
     let (code, text) = run().map_or_else(Failure::into_exit, |()| (0, String::new()));
-    threads::end_log(if text.is_empty() { text } else { format!("ticketingd: {text}\n") });
+    threads::end_log(if text.is_empty() {
+        text
+    } else {
+        format!("ticketingd: {text}\n")
+    });
     ExitCode::from(code)
 }
 
@@ -83,7 +92,8 @@ fn print(text: &str) -> Result<(), Failure> {
 }
 
 fn run() -> Result<(), Failure> {
-    let (mut words, mut given, mut action) = (lexopt::Parser::from_env(), Given::default(), Action::Serve);
+    let (mut words, mut given, mut action) =
+        (lexopt::Parser::from_env(), Given::default(), Action::Serve);
     while let Some(word) = words.next()? {
         match word {
             Arg::Long("help") | Arg::Short('h') => return print(&help()),
@@ -91,20 +101,33 @@ fn run() -> Result<(), Failure> {
             Arg::Long("check") => action = Action::Check,
             Arg::Long("check-files") => action = Action::CheckFiles,
             Arg::Long("print-settings") => action = Action::PrintSettings,
-            Arg::Long(name) => given.add_flag(Given::setting_of_flag(name)?, &words.value()?.string()?)?,
+            Arg::Long(name) => {
+                given.add_flag(Given::setting_of_flag(name)?, &words.value()?.string()?)?
+            }
             Arg::Value(word) if word == "health" => action = Action::Health,
             Arg::Value(word) if word == "secret" && std::env::args_os().len() == 2 => {
-                return print(&system::random::<32>().map(|byte| format!("{byte:02x}")).concat());
+                return print(
+                    &system::random::<32>()
+                        .map(|byte| format!("{byte:02x}"))
+                        .concat(),
+                );
             }
-            Arg::Value(word) if word == "certificates" && std::env::args_os().nth(1).as_ref() == Some(&word) => {
+            Arg::Value(word)
+                if word == "certificates" && std::env::args_os().nth(1).as_ref() == Some(&word) =>
+            {
                 return print(&certificates::run(&mut words)?);
             }
-            Arg::Value(word) if word == "environment" && std::env::args_os().nth(1).as_ref() == Some(&word) => {
-                return environment::run(&Vec::from_iter(words.raw_args()?))?.map_or(Ok(()), |text| print(&text));
+            Arg::Value(word)
+                if word == "environment" && std::env::args_os().nth(1).as_ref() == Some(&word) =>
+            {
+                return environment::run(&Vec::from_iter(words.raw_args()?))?
+                    .map_or(Ok(()), |text| print(&text));
             }
             Arg::Value(word) => {
                 let advice = word.to_str().and_then(admin_cli::advice_for);
-                return Err(advice.map_or_else(|| Arg::Value(word).unexpected().into(), Failure::Settings));
+                return Err(
+                    advice.map_or_else(|| Arg::Value(word).unexpected().into(), Failure::Settings)
+                );
             }
             _ => return Err(word.unexpected().into()),
         }
@@ -115,7 +138,9 @@ fn run() -> Result<(), Failure> {
     }
     given.warnings = environment::check_service(&given)?;
     let slips = given.warnings.clone();
-    let loaded = given.add_variables(std::env::vars_os()).and_then(|()| Settings::load(&given));
+    let loaded = given
+        .add_variables(std::env::vars_os())
+        .and_then(|()| Settings::load(&given));
     start(&given, loaded.map_err(|error| error.after(slips))?, action)
 }
 
@@ -124,19 +149,36 @@ fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failur
         return print(&settings_text(given, &settings));
     }
     if action == Action::CheckFiles {
-        given.warnings.iter().try_for_each(|warning| writeln!(io::stderr(), "ticketingd: warning: {warning}"))?;
+        given
+            .warnings
+            .iter()
+            .try_for_each(|warning| writeln!(io::stderr(), "ticketingd: warning: {warning}"))?;
         return check_files(&settings);
     }
     memory::use_one_heap();
-    let mut log = Logger::new(threads::start_log()?, SystemTime::now, settings.logs_json, settings.log_level);
+    let mut log = Logger::new(
+        threads::start_log()?,
+        SystemTime::now,
+        settings.logs_json,
+        settings.log_level,
+    );
     log.is_journal = system::logs_to_journal();
-    for warning in
-        settings.warnings(given, memory::allowed()).into_iter().chain(system::raise_file_limit(&settings.limits))
+    for warning in settings
+        .warnings(given, memory::allowed())
+        .into_iter()
+        .chain(system::raise_file_limit(&settings.limits))
     {
         log.always(Level::Warning, "settings", &warning, Vec::new());
     }
-    if let (Some(max_memory), Some(buffered_bytes)) = (settings.memory.max_bytes, settings.limits.buffered_bytes) {
-        let Limits { connections, waiters, held_keys, .. } = settings.limits;
+    if let (Some(max_memory), Some(buffered_bytes)) =
+        (settings.memory.max_bytes, settings.limits.buffered_bytes)
+    {
+        let Limits {
+            connections,
+            waiters,
+            held_keys,
+            ..
+        } = settings.limits;
         let fields = [
             ("max_memory", max_memory),
             ("connections", connections),
@@ -144,7 +186,14 @@ fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failur
             ("held_keys", held_keys),
             ("buffered_bytes", buffered_bytes),
         ];
-        log.always(Level::Info, "memory_limits", "", fields.map(|(name, value)| (name, Value::plain(value))).into());
+        log.always(
+            Level::Info,
+            "memory_limits",
+            "",
+            fields
+                .map(|(name, value)| (name, Value::plain(value)))
+                .into(),
+        );
     }
     match (&settings.data_dir, action) {
         (_, Action::Check) => check(&settings, log),
@@ -164,7 +213,12 @@ fn check(settings: &Settings, log: Logger) -> Result<(), Failure> {
 /// Load the TLS files by the rules of a reload, which are stricter than a start's. `settings` has read all other files.
 fn check_files(settings: &Settings) -> Result<(), Failure> {
     let of_peers = settings.cluster.iter().flat_map(|cluster| &cluster.tls);
-    for files in settings.tls.iter().chain(&settings.admin.tls).chain(of_peers) {
+    for files in settings
+        .tls
+        .iter()
+        .chain(&settings.admin.tls)
+        .chain(of_peers)
+    {
         files.reload(&files.read()?, &mut Vec::new())?;
     }
     print("ticketingd accepts its settings and files")
@@ -178,40 +232,87 @@ fn log_tls_warnings(log: &Logger, settings: &Settings) {
 
 fn help() -> String {
     let entries = SETTINGS.iter().map(|it| {
-        let default = if it.default.is_empty() { String::new() } else { format!(" (default {})", it.default) };
-        format!("  --{} VALUE\n      {}\n      Value: {}{default}", it.name, it.about, it.kind.takes())
+        let default = if it.default.is_empty() {
+            String::new()
+        } else {
+            format!(" (default {})", it.default)
+        };
+        format!(
+            "  --{} VALUE\n      {}\n      Value: {}{default}",
+            it.name,
+            it.about,
+            it.kind.takes()
+        )
     });
     format!("{USAGE}\n{}", entries.collect::<Vec<_>>().join("\n"))
 }
 
 fn settings_text(given: &Given, settings: &Settings) -> String {
     let row = |name: &str, text: &str, source| {
-        format!("{name:<20} {:<28} {source}", if text.is_empty() { "-" } else { text })
+        format!(
+            "{name:<20} {:<28} {source}",
+            if text.is_empty() { "-" } else { text }
+        )
     };
     let default = |name| match (name, &settings.cluster) {
         ("listen", _) => Some(joined(&settings.listen, ",")),
         ("http-listen", _) => Some(joined(&settings.http_listen, ",")),
         ("keepalive", _) => Some(show_duration(settings.limits.keepalive_s * 1000)),
         ("peer-listen", Some(cluster)) => Some(joined(&cluster.peer_listen, ",")),
-        ("advertise", Some(cluster)) => Some(cluster.clients[usize::from(cluster.slot)].to_string()),
+        ("advertise", Some(cluster)) => {
+            Some(cluster.clients[usize::from(cluster.slot)].to_string())
+        }
         _ => None,
     };
     let rows = SETTINGS.iter().map(|&Setting { name, .. }| {
         let (text, source) = given.text(name);
-        match settings.memory.derived.iter().find(|(derived, _)| *derived == name) {
+        match settings
+            .memory
+            .derived
+            .iter()
+            .find(|(derived, _)| *derived == name)
+        {
             Some((_, limit)) => row(name, &limit.to_string(), "max-memory"),
-            None => row(name, default(name).as_deref().filter(|_| !given.has(name)).unwrap_or(text), source),
+            None => row(
+                name,
+                default(name)
+                    .as_deref()
+                    .filter(|_| !given.has(name))
+                    .unwrap_or(text),
+                source,
+            ),
         }
     });
-    let names = joined(settings.access.secrets.iter().map(|secret| &secret.name), ",");
-    joined(rows.chain([row("secrets", &names, if given.secret.is_empty() { "secret-file" } else { "env" })]), "\n")
+    let names = joined(
+        settings.access.secrets.iter().map(|secret| &secret.name),
+        ",",
+    );
+    joined(
+        rows.chain([row(
+            "secrets",
+            &names,
+            if given.secret.is_empty() {
+                "secret-file"
+            } else {
+                "env"
+            },
+        )]),
+        "\n",
+    )
 }
 
 /// Ask a running server for `/readyz`. An image without a shell or curl uses this as its health check.
 fn health(given: &Given) -> Result<(), Failure> {
     let addresses = settings::http_listen(given)?;
-    let Some(address) = addresses.first().filter(|it| !matches!(it, Address::Tcp(_, 0))).map(Address::reachable) else {
-        return Err(Failure::Other(format!("health needs {} with a port other than 0", given.called("http-listen"))));
+    let Some(address) = addresses
+        .first()
+        .filter(|it| !matches!(it, Address::Tcp(_, 0)))
+        .map(Address::reachable)
+    else {
+        return Err(Failure::Other(format!(
+            "health needs {} with a port other than 0",
+            given.called("http-listen")
+        )));
     };
     let mut status = [0; 12];
     let asked = TcpStream::connect(address.to_string()).and_then(|mut stream| {
@@ -221,12 +322,20 @@ fn health(given: &Given) -> Result<(), Failure> {
     });
     match asked {
         Ok(()) if status == *b"HTTP/1.1 200" => print("ready"),
-        Ok(()) => Err(Failure::Other(format!("the server at {address} is not ready: {}", status.escape_ascii()))),
-        Err(error) => Err(Failure::Other(format!("no server answers at {address}: {error}"))),
+        Ok(()) => Err(Failure::Other(format!(
+            "the server at {address} is not ready: {}",
+            status.escape_ascii()
+        ))),
+        Err(error) => Err(Failure::Other(format!(
+            "no server answers at {address}: {error}"
+        ))),
     }
 }
 
-fn serve<C: Core>(start: impl FnOnce() -> Result<Server<C>, Failure>, settings: &Settings) -> Result<(), Failure>
+fn serve<C: Core>(
+    start: impl FnOnce() -> Result<Server<C>, Failure>,
+    settings: &Settings,
+) -> Result<(), Failure>
 where
     Server<C>: EventLoop,
 {
@@ -241,13 +350,21 @@ where
     result.inspect(|()| server.log.always(Level::Info, "stopped", "", Vec::new()))
 }
 
-fn serve_until_drained<C: Core>(server: &mut Server<C>, settings: &Settings, signals: &Signals) -> Result<(), Failure>
+fn serve_until_drained<C: Core>(
+    server: &mut Server<C>,
+    settings: &Settings,
+    signals: &Signals,
+) -> Result<(), Failure>
 where
     Server<C>: EventLoop,
 {
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
-    let timeout = if settings.cluster.is_some() { Duration::ZERO } else { REPLAY_TIMEOUT };
+    let timeout = if settings.cluster.is_some() {
+        Duration::ZERO
+    } else {
+        REPLAY_TIMEOUT
+    };
     while server.core.node().is_some_and(|node| node.is_replaying()) && begun.elapsed() < timeout {
         server.turn()?;
     }
@@ -264,7 +381,9 @@ where
     server.log.always(Level::Info, "draining", "", Vec::new());
     server.drain()?;
     let begun = Instant::now();
-    while server.has_connections() && begun.elapsed() < Duration::from_millis(DRAIN_TIMEOUT_MS.into()) {
+    while server.has_connections()
+        && begun.elapsed() < Duration::from_millis(DRAIN_TIMEOUT_MS.into())
+    {
         server.turn()?;
     }
     let begun = Instant::now();

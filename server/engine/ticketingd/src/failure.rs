@@ -34,7 +34,9 @@ impl Failure {
     }
 
     pub fn few_descriptors(text: &str) -> Self {
-        Failure::Shortage(format!("there are too few file descriptors to start: {text}"))
+        Failure::Shortage(format!(
+            "there are too few file descriptors to start: {text}"
+        ))
     }
 
     /// Return the exit code, and the text to show.
@@ -59,12 +61,18 @@ impl From<lexopt::Error> for Failure {
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
-        Failure::caused_by(&error, Failure::Other, format!("the operating system reports an error: {error}"))
+        Failure::caused_by(
+            &error,
+            Failure::Other,
+            format!("the operating system reports an error: {error}"),
+        )
     }
 }
 
 pub fn lacks_descriptors(error: &io::Error) -> bool {
-    error.raw_os_error().is_some_and(|number| OUT_OF_DESCRIPTORS.contains(&number))
+    error
+        .raw_os_error()
+        .is_some_and(|number| OUT_OF_DESCRIPTORS.contains(&number))
 }
 
 /// The system has refused a thread. This travels inside an `io::Error`, because `EAGAIN` has other meanings too.
@@ -76,6 +84,10 @@ impl std::error::Error for NoThread {}
 impl fmt::Display for NoThread {
     fn fmt(&self, out: &mut fmt::Formatter) -> fmt::Result {
         let advice = "raise TasksMax (ulimit -u), or the container's limit on processes";
-        write!(out, "no thread can be started: {}; {advice}", explain(&self.0))
+        write!(
+            out,
+            "no thread can be started: {}; {advice}",
+            explain(&self.0)
+        )
     }
 }

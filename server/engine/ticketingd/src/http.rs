@@ -79,7 +79,11 @@ pub struct Denial {
 }
 
 fn deny<T>(status: &'static str, text: &str, event: Option<&'static str>) -> Result<T, Denial> {
-    Err(Denial { status, text: text.into(), event })
+    Err(Denial {
+        status,
+        text: text.into(),
+        event,
+    })
 }
 
 #[derive(Default)]
@@ -93,8 +97,16 @@ pub struct Guards {
 impl Guards {
     /// Return the name of an action's secret. `is_local` says whether the request was sent to a loopback address.
     pub fn admit(&self, page: Guarded, asker: &Asker, is_local: bool) -> Result<&str, Denial> {
-        let Some(guard) = self.pages.as_ref().filter(|_| page == Guarded::Status || self.console.is_some()) else {
-            let what = if page == Guarded::Status { "In memory mode, /status" } else { "The console" };
+        let Some(guard) = self
+            .pages
+            .as_ref()
+            .filter(|_| page == Guarded::Status || self.console.is_some())
+        else {
+            let what = if page == Guarded::Status {
+                "In memory mode, /status"
+            } else {
+                "The console"
+            };
             let text = format!(
                 "{what} is off by default, because it shows keys. To turn it on, start the server with \
                  --http-token-file or with --http-host localhost."
@@ -102,7 +114,11 @@ impl Guards {
             return deny("404 Not Found", &text, None);
         };
         // An attacker may point a domain at this server. Requests from the attacker's page then carry that domain.
-        if let Some(host) = asker.host.as_ref().filter(|host| !guard.is_known_host(host)) {
+        if let Some(host) = asker
+            .host
+            .as_ref()
+            .filter(|host| !guard.is_known_host(host))
+        {
             let text = format!(
                 "{} in the Host header is not a name of this server. Use localhost, this machine's name or an IP \
                  address, or add the name with --http-host.",
@@ -111,12 +127,16 @@ impl Guards {
             return deny("421 Misdirected Request", &text, Some("http_foreign_host"));
         }
         match page {
-            Guarded::Action(_) if !asker.has_right_method => deny(WRONG_METHOD.0, "Use POST.", None),
+            Guarded::Action(_) if !asker.has_right_method => {
+                deny(WRONG_METHOD.0, "Use POST.", None)
+            }
             _ if !asker.has_right_method => deny(WRONG_METHOD.0, WRONG_METHOD.1, None),
             Guarded::Action(_) => self.admit_action(asker, is_local),
             // The page has no data, and must load before it can ask for the token.
             Guarded::Asset(_) => Ok(""),
-            Guarded::Status | Guarded::Query(_) => admit_reader(guard, asker, is_local).map(|()| ""),
+            Guarded::Status | Guarded::Query(_) => {
+                admit_reader(guard, asker, is_local).map(|()| "")
+            }
         }
     }
 
@@ -127,8 +147,14 @@ impl Guards {
                         front of it on this machine, or use ticketingd admin.";
             return deny(FORBIDDEN, text, None);
         }
-        match self.console.as_ref().map_or(Ok(None), |guard| guard.admit(asker.authorization.as_deref())) {
-            Ok(None) => deny(FORBIDDEN, &format!("Actions are off. To turn them on, {ACTIONS_OFF}."), None),
+        match self.console.as_ref().map_or(Ok(None), |guard| {
+            guard.admit(asker.authorization.as_deref())
+        }) {
+            Ok(None) => deny(
+                FORBIDDEN,
+                &format!("Actions are off. To turn them on, {ACTIONS_OFF}."),
+                None,
+            ),
             _ if !asker.is_same_origin => {
                 let text = "Actions must come from the console itself, not from another site. If there is a proxy in \
                             between, it must pass on the Host header with the port.";
@@ -172,37 +198,55 @@ pub fn parse(data: &[u8]) -> Option<Request> {
     let page = match head.parse(&data[..data.len().min(HEADER_BYTES_MAX)]) {
         Ok(httparse::Status::Complete(_)) => route(&head),
         Ok(httparse::Status::Partial) if data.len() < HEADER_BYTES_MAX => return None,
-        Ok(_) | Err(httparse::Error::TooManyHeaders) => {
-            Page::Error("431 Request Header Fields Too Large", "The headers are too large.")
-        }
+        Ok(_) | Err(httparse::Error::TooManyHeaders) => Page::Error(
+            "431 Request Header Fields Too Large",
+            "The headers are too large.",
+        ),
         Err(_) => Page::Error(BAD_REQUEST, "This is not a valid HTTP request."),
     };
-    Some(Request { page, wants_body: head.method != Some("HEAD") })
+    Some(Request {
+        page,
+        wants_body: head.method != Some("HEAD"),
+    })
 }
 
 fn route(head: &httparse::Request) -> Page {
-    let all = |name| head.headers.iter().filter(move |it| it.name.eq_ignore_ascii_case(name)).map(|it| it.value);
-    if all("transfer-encoding").next().is_some() || all("content-length").any(|length| length != b"0") {
+    let all = |name| {
+        head.headers
+            .iter()
+            .filter(move |it| it.name.eq_ignore_ascii_case(name))
+            .map(|it| it.value)
+    };
+    if all("transfer-encoding").next().is_some()
+        || all("content-length").any(|length| length != b"0")
+    {
         return Page::Error("413 Content Too Large", "The request must not have a body.");
     }
     let is_reading = matches!(head.method, Some("GET" | "HEAD"));
     let target = head.path.unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     match (path, Guarded::at(path)) {
-        ("/healthz" | "/readyz" | "/metrics", _) if !is_reading => Page::Error(WRONG_METHOD.0, WRONG_METHOD.1),
+        ("/healthz" | "/readyz" | "/metrics", _) if !is_reading => {
+            Page::Error(WRONG_METHOD.0, WRONG_METHOD.1)
+        }
         ("/healthz", _) => Page::Health,
         ("/readyz", _) => match Parameters(query).number("wait_for_peers_s") {
             Ok(wait_s) => Page::Readiness(wait_s.unwrap_or(0)),
             Err(text) => Page::BadQuery(text),
         },
         ("/metrics", _) => Page::Metrics,
-        (_, None) => {
-            Page::Error("404 Not Found", "This page doesn't exist. There are: / /metrics /healthz /readyz /status")
+        (_, None) => Page::Error(
+            "404 Not Found",
+            "This page doesn't exist. There are: / /metrics /healthz /readyz /status",
+        ),
+        _ if all("host").count() > 1 => {
+            Page::Error(BAD_REQUEST, "The request must have only one Host header.")
         }
-        _ if all("host").count() > 1 => Page::Error(BAD_REQUEST, "The request must have only one Host header."),
         (_, Some(page)) => {
             let host = all("host").next();
-            let origin = all("origin").next_back().and_then(|it| std::str::from_utf8(it).ok()?.split_once("://"));
+            let origin = all("origin")
+                .next_back()
+                .and_then(|it| std::str::from_utf8(it).ok()?.split_once("://"));
             let asker = Asker {
                 path: path.into(),
                 query: query.into(),
@@ -210,7 +254,11 @@ fn route(head: &httparse::Request) -> Page {
                 authorization: all("authorization").next_back().map(Vec::from),
                 is_forwarded: FORWARDED.into_iter().any(|name| all(name).next().is_some()),
                 is_same_origin: origin.is_some_and(|(_, origin)| Some(origin.as_bytes()) == host),
-                has_right_method: if let Guarded::Action(_) = page { head.method == Some("POST") } else { is_reading },
+                has_right_method: if let Guarded::Action(_) = page {
+                    head.method == Some("POST")
+                } else {
+                    is_reading
+                },
             };
             Page::Guarded(page, asker)
         }
@@ -227,12 +275,20 @@ impl Request {
         self.encode(OK, asset.content_type, assets::POLICY, asset.body, "")
     }
 
-    fn encode(&self, status: &str, content_type: &str, headers: &str, text: &str, end: &str) -> Vec<u8> {
+    fn encode(
+        &self,
+        status: &str,
+        content_type: &str,
+        headers: &str,
+        text: &str,
+        end: &str,
+    ) -> Vec<u8> {
         let (methods, realm) = match self.page {
             Page::Guarded(Guarded::Action(_), _) => ("POST", "ticketing-admin"),
             _ => ("GET, HEAD", "ticketing"),
         };
-        let challenge = (status == UNAUTHORIZED).then(|| format!("WWW-Authenticate: Bearer realm=\"{realm}\"\r\n"));
+        let challenge = (status == UNAUTHORIZED)
+            .then(|| format!("WWW-Authenticate: Bearer realm=\"{realm}\"\r\n"));
         let head = format!(
             "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nAllow: {methods}\r\n{}{headers}\
              Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\n\
@@ -240,6 +296,11 @@ impl Request {
             text.len() + end.len(),
             challenge.unwrap_or_default()
         );
-        if self.wants_body { [&head, text, end].concat() } else { head }.into_bytes()
+        if self.wants_body {
+            [&head, text, end].concat()
+        } else {
+            head
+        }
+        .into_bytes()
     }
 }

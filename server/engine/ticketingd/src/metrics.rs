@@ -44,8 +44,15 @@ impl Page {
 
     /// No label needs escaping, because none comes from a client.
     fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
-        let labels: Vec<_> = labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")).collect();
-        let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
+        let labels: Vec<_> = labels
+            .iter()
+            .map(|(name, value)| format!("{name}=\"{value}\""))
+            .collect();
+        let labels = if labels.is_empty() {
+            String::new()
+        } else {
+            format!("{{{}}}", labels.join(","))
+        };
         _ = writeln!(self.0, "{}{suffix}{labels} {value}", self.1);
     }
 
@@ -63,13 +70,26 @@ impl Page {
         self.buckets(labels, &BOUNDS_NS, &histogram.counts, histogram.sum_ns);
     }
 
-    fn buckets(&mut self, labels: &[(&str, &str)], bounds_ns: &[u64], counts: &[u64], sum_ns: u128) {
+    fn buckets(
+        &mut self,
+        labels: &[(&str, &str)],
+        bounds_ns: &[u64],
+        counts: &[u64],
+        sum_ns: u128,
+    ) {
         // A bound is a label, so it must be spelled as the reference spells it: 1.0, not 1.
-        let bounds = bounds_ns.iter().map(|&ns| format!("{:?}", seconds(ns))).chain(["+Inf".into()]);
+        let bounds = bounds_ns
+            .iter()
+            .map(|&ns| format!("{:?}", seconds(ns)))
+            .chain(["+Inf".into()]);
         let mut total = 0;
         for (bound, count) in bounds.zip(counts) {
             total += count;
-            self.sample("_bucket", &[&[("le", bound.as_str())], labels].concat(), total);
+            self.sample(
+                "_bucket",
+                &[&[("le", bound.as_str())], labels].concat(),
+                total,
+            );
         }
         self.sample("_count", labels, total);
         self.sample("_sum", labels, sum_ns as f64 / 1e9);
@@ -82,18 +102,36 @@ fn seconds(ns: u64) -> f64 {
 
 /// Return the page without its last line ending. `usage` has the name, description and value
 /// of each metric that the operating system supplies.
-pub fn render(core: &impl Backend, process: &Process, usage: &[(&'static str, &str, f64)], now: u64) -> String {
+pub fn render(
+    core: &impl Backend,
+    process: &Process,
+    usage: &[(&'static str, &str, f64)],
+    now: u64,
+) -> String {
     let (mut page, dispatcher) = (Page::default(), core.view());
     server(&mut page, core, process, now);
     let totals = dispatcher.mode.totals();
     requests(&mut page, &totals);
-    table(&mut page, dispatcher.table(), dispatcher.mode.table_time(now));
+    table(
+        &mut page,
+        dispatcher.table(),
+        dispatcher.mode.table_time(now),
+    );
     connections(&mut page, dispatcher, &totals);
     if let Some(node) = core.report(now) {
         node::write(&mut page, &node, now);
     }
     for &(name, about, value) in usage {
-        page.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, about).is(value);
+        page.family(
+            name,
+            if name.ends_with("_total") {
+                "counter"
+            } else {
+                "gauge"
+            },
+            about,
+        )
+        .is(value);
     }
     page.0.pop();
     page.0
@@ -113,19 +151,31 @@ fn server(page: &mut Page, core: &impl Backend, process: &Process, now: u64) {
         ("unsent_bytes", limits.unsent_bytes),
     ];
     page.metric(m::LIMIT).by("resource", counted);
-    page.by("resource", [("lease_seconds", limits.max_lease_ms as f64 / 1e3)]);
+    page.by(
+        "resource",
+        [("lease_seconds", limits.max_lease_ms as f64 / 1e3)],
+    );
     page.metric(m::LOOP_LAG_SECONDS);
     page.is(seconds(process.loop_lag_ns));
-    page.metric(m::DRAINING).is(u8::from(dispatcher.is_draining));
-    page.metric(m::READY).is(u8::from(core.not_ready(now).is_none()));
+    page.metric(m::DRAINING)
+        .is(u8::from(dispatcher.is_draining));
+    page.metric(m::READY)
+        .is(u8::from(core.not_ready(now).is_none()));
     page.metric(m::GRANTS_PAUSED_SECONDS);
     page.by("reason", [(pause.reason, seconds(pause.left_ns))]);
     if !process.failing.is_empty() {
         page.metric(m::RELOAD_FAILING);
-        page.by("file", process.failing.iter().map(|(&file, &is_failing)| (file, u8::from(is_failing))));
+        page.by(
+            "file",
+            process
+                .failing
+                .iter()
+                .map(|(&file, &is_failing)| (file, u8::from(is_failing))),
+        );
     }
     if !process.expiries.is_empty() {
-        page.metric(m::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS).by("use", process.expiries.clone());
+        page.metric(m::CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS)
+            .by("use", process.expiries.clone());
     }
 }
 
@@ -146,8 +196,15 @@ fn requests(page: &mut Page, counts: &Totals) {
         }
     }
     page.metric(m::GRANTS_TOTAL);
-    page.by("path", [("immediate", counts.grants - counts.handoffs), ("handoff", counts.handoffs)]);
-    page.metric(m::TICKETS_ENDED_TOTAL).by("reason", ENDS.into_iter().zip(counts.ended));
+    page.by(
+        "path",
+        [
+            ("immediate", counts.grants - counts.handoffs),
+            ("handoff", counts.handoffs),
+        ],
+    );
+    page.metric(m::TICKETS_ENDED_TOTAL)
+        .by("reason", ENDS.into_iter().zip(counts.ended));
     page.metric(m::WAIT_SECONDS);
     for (result, histogram) in WAITS.into_iter().zip(&counts.waits) {
         page.histogram(&[("result", result)], histogram);
@@ -161,12 +218,31 @@ fn table(page: &mut Page, table: &Table, now: u64) {
     page.metric(m::TABLE_VERSION).is(table.version);
     page.metric(m::HELD_KEYS).is(table.held_keys);
     page.metric(m::OLDEST_TICKET_AGE_SECONDS);
-    page.is(seconds(table.oldest_began_ns().map_or(0, |began_ns| now.saturating_sub(began_ns))));
+    page.is(seconds(
+        table
+            .oldest_began_ns()
+            .map_or(0, |began_ns| now.saturating_sub(began_ns)),
+    ));
     page.metric(m::WAITERS);
-    page.by("state", [("attached", table.attached), ("held_back", table.held_back), ("detached", table.detached)]);
-    let longest = table.queues.iter().map(|(_, queue)| queue.len()).max().unwrap_or(0);
+    page.by(
+        "state",
+        [
+            ("attached", table.attached),
+            ("held_back", table.held_back),
+            ("detached", table.detached),
+        ],
+    );
+    let longest = table
+        .queues
+        .iter()
+        .map(|(_, queue)| queue.len())
+        .max()
+        .unwrap_or(0);
     page.metric(m::LONGEST_QUEUE_WAITERS).is(longest);
-    let oldest_ns = table.waiters.get(table.line.first).map_or(0, |waiter| now.saturating_sub(waiter.arrived_ns));
+    let oldest_ns = table
+        .waiters
+        .get(table.line.first)
+        .map_or(0, |waiter| now.saturating_sub(waiter.arrived_ns));
     page.metric(m::OLDEST_WAITER_AGE_SECONDS);
     page.is(seconds(oldest_ns));
 }
@@ -176,11 +252,22 @@ fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S, impl Mode>, totals
     let mut errors = counters.errors.clone();
     errors.insert(ERROR_LEASE_TOO_LONG, totals.leases_too_long);
     *errors.entry(ERROR_FORBIDDEN).or_default() += totals.forbidden;
-    let errors = (0..=u8::MAX).filter_map(|code| Some((error(code)?.0, errors.get(&code).copied().unwrap_or(0))));
+    let errors = (0..=u8::MAX)
+        .filter_map(|code| Some((error(code)?.0, errors.get(&code).copied().unwrap_or(0))));
     page.metric(m::ERRORS_TOTAL).by("code", errors);
     page.metric(m::CONNECTIONS);
-    for (&(version, transport, language), count) in counters.welcomed.iter().filter(|(_, &count)| count > 0) {
-        page.sample("", &[("language", language), ("protocol", &version.to_string()), ("transport", transport)], count);
+    for (&(version, transport, language), count) in
+        counters.welcomed.iter().filter(|(_, &count)| count > 0)
+    {
+        page.sample(
+            "",
+            &[
+                ("language", language),
+                ("protocol", &version.to_string()),
+                ("transport", transport),
+            ],
+            count,
+        );
     }
     let by_secret = dispatcher.connections_by_secret();
     if !by_secret.is_empty() {
@@ -190,13 +277,17 @@ fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S, impl Mode>, totals
     page.metric(m::HANDSHAKES).is(dispatcher.handshakes.len());
     for (metric, mut reasons) in [
         (m::CONNECTIONS_CLOSED_TOTAL, counters.closed.clone()),
-        (m::HANDSHAKE_FAILURES_TOTAL, counters.handshake_failures.clone()),
+        (
+            m::HANDSHAKE_FAILURES_TOTAL,
+            counters.handshake_failures.clone(),
+        ),
     ] {
         for reason in (0..=u8::MAX).filter_map(close_reason) {
             reasons.entry(reason).or_default();
         }
         page.metric(metric).by("reason", reasons);
     }
-    page.metric(m::RECEIVED_BYTES_TOTAL).is(counters.received_bytes);
+    page.metric(m::RECEIVED_BYTES_TOTAL)
+        .is(counters.received_bytes);
     page.metric(m::SENT_BYTES_TOTAL).is(counters.sent_bytes);
 }

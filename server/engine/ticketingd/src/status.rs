@@ -28,10 +28,24 @@ const LIST_BYTES_MAX: usize = 1 << 20;
 pub fn page(core: &impl Backend, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
     let table = core.view().table();
     let (tickets, waiters) = overview(table);
-    let tickets = fitting(tickets.into_iter().map(|it| ticket(&answers::ticket(core, it, now), core.knows_clients())));
-    let waiters = fitting(waiters.into_iter().map(|it| waiter(&answers::waiter(core, it, now))));
-    let are_all_listed = (tickets.len(), waiters.len()) == (table.tickets.len(), table.waiters.len());
-    let longest_queue = table.queues.iter().map(|(_, queue)| queue.len()).max().unwrap_or(0);
+    let tickets = fitting(
+        tickets
+            .into_iter()
+            .map(|it| ticket(&answers::ticket(core, it, now), core.knows_clients())),
+    );
+    let waiters = fitting(
+        waiters
+            .into_iter()
+            .map(|it| waiter(&answers::waiter(core, it, now))),
+    );
+    let are_all_listed =
+        (tickets.len(), waiters.len()) == (table.tickets.len(), table.waiters.len());
+    let longest_queue = table
+        .queues
+        .iter()
+        .map(|(_, queue)| queue.len())
+        .max()
+        .unwrap_or(0);
     summary(core, longest_queue, uptime_ns, loop_lag_ns, now)
         .with("tickets_listed", tickets)
         .with("waiters_listed", waiters)
@@ -39,17 +53,38 @@ pub fn page(core: &impl Backend, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> 
 }
 
 /// Return the fields that the console shows too.
-pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
+pub fn summary(
+    core: &impl Backend,
+    longest_queue: usize,
+    uptime_ns: u64,
+    loop_lag_ns: u64,
+    now: u64,
+) -> Object {
     let (dispatcher, table, pause) = (core.view(), core.view().table(), core.pause(now));
     let node = core.report(now);
-    let mode = node.as_ref().map_or("memory", |node| if node.is_in_cluster { "cluster" } else { "durable" });
+    let mode = node.as_ref().map_or("memory", |node| {
+        if node.is_in_cluster {
+            "cluster"
+        } else {
+            "durable"
+        }
+    });
     let totals = dispatcher.mode.totals();
     let mut languages = BTreeMap::new();
-    for (&(_, _, language), count) in dispatcher.counters.welcomed.iter().filter(|(_, &count)| count > 0) {
+    for (&(_, _, language), count) in dispatcher
+        .counters
+        .welcomed
+        .iter()
+        .filter(|(_, &count)| count > 0)
+    {
         *languages.entry(language).or_insert(0) += count;
     }
-    let oldest_ns = table.waiters.get(table.line.first).map(|waiter| waiter.arrived_ns);
-    let oldest_age_ns = oldest_ns.map_or(0, |ns| dispatcher.mode.table_time(now).saturating_sub(ns));
+    let oldest_ns = table
+        .waiters
+        .get(table.line.first)
+        .map(|waiter| waiter.arrived_ns);
+    let oldest_age_ns =
+        oldest_ns.map_or(0, |ns| dispatcher.mode.table_time(now).saturating_sub(ns));
     Object::new()
         .with("version", VERSION)
         .with("engine", "ticketingd")
@@ -59,7 +94,10 @@ pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_l
         .with("draining", dispatcher.is_draining)
         .with("not_ready", core.not_ready(now))
         .with("grants_paused", (pause.left_ns > 0).then(|| paused(&pause)))
-        .with("loop_lag_s", Raw(format!("{:.6}", loop_lag_ns as f64 / 1e9)))
+        .with(
+            "loop_lag_s",
+            Raw(format!("{:.6}", loop_lag_ns as f64 / 1e9)),
+        )
         .with("tickets", table.tickets.len())
         .with("held_keys", table.held_keys)
         .with("shared_tickets", table.sharing.tickets)
@@ -73,7 +111,10 @@ pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_l
         .with("handshakes", dispatcher.handshakes.len())
         .with("grants_total", totals.grants)
         .with("requests_total", totals.requests())
-        .with("tickets_ended_total", Object::new().with_all(ENDS.into_iter().zip(totals.ended)))
+        .with(
+            "tickets_ended_total",
+            Object::new().with_all(ENDS.into_iter().zip(totals.ended)),
+        )
         .with("uptime_s", seconds(uptime_ns / MS))
 }
 
@@ -81,13 +122,33 @@ pub fn summary(core: &impl Backend, longest_queue: usize, uptime_ns: u64, loop_l
 fn overview(table: &Table) -> (Vec<u32>, Vec<u32>) {
     let is_waiter = |&number: &u32| table.waiters.get(number).is_some();
     let next = |&number: &u32| Some(table.waiters[number].after).filter(is_waiter);
-    let waiters = Vec::from_iter(std::iter::successors(Some(table.line.first).filter(is_waiter), next).take(ITEMS_MAX));
-    let mut wanted = Vec::from_iter(waiters.iter().flat_map(|&number| table.waiters[number].keys.cells()).copied());
+    let waiters = Vec::from_iter(
+        std::iter::successors(Some(table.line.first).filter(is_waiter), next).take(ITEMS_MAX),
+    );
+    let mut wanted = Vec::from_iter(
+        waiters
+            .iter()
+            .flat_map(|&number| table.waiters[number].keys.cells())
+            .copied(),
+    );
     wanted.retain(is_first_seen());
-    let holders = |count| wanted.iter().flat_map(move |&cell| table.holders_of(cell, 0).1.take(count));
-    let mut others = Vec::from_iter(table.tickets.iter().map(|(number, _)| number).take(ITEMS_MAX));
+    let holders = |count| {
+        wanted
+            .iter()
+            .flat_map(move |&cell| table.holders_of(cell, 0).1.take(count))
+    };
+    let mut others = Vec::from_iter(
+        table
+            .tickets
+            .iter()
+            .map(|(number, _)| number)
+            .take(ITEMS_MAX),
+    );
     others.sort_by_key(|&number| table.tickets[number].token);
-    let tickets = holders(1).chain(holders(ITEMS_MAX)).chain(others).filter(is_first_seen());
+    let tickets = holders(1)
+        .chain(holders(ITEMS_MAX))
+        .chain(others)
+        .filter(is_first_seen());
     (tickets.take(ITEMS_MAX).collect(), waiters)
 }
 
@@ -139,7 +200,9 @@ pub fn waiter(waiter: &Waiter) -> Object {
 /// As in the clients, a reader is `shared` and has no `limit`.
 pub fn with_limit(fields: Object, limit: Option<u32>) -> Object {
     let is_shared = limit == Some(HOLDER_LIMIT_SHARED.into());
-    fields.with("limit", limit.filter(|_| !is_shared)).with("shared", is_shared)
+    fields
+        .with("limit", limit.filter(|_| !is_shared))
+        .with("shared", is_shared)
 }
 
 /// Return a short hash of a client id. Anyone who knows the id itself can take over the client's connection.
@@ -170,8 +233,18 @@ pub fn pause_text(pause: &Pause) -> String {
         left_s %= unit_s;
         (whole > 0).then(|| format!("{whole} {unit}"))
     });
-    let left = Vec::from_iter(parts.into_iter().skip_while(Option::is_none).take(2).flatten()).join(" ");
-    format!("Grants are paused for another {left}, because {}.", answers::why_paused(pause))
+    let left = Vec::from_iter(
+        parts
+            .into_iter()
+            .skip_while(Option::is_none)
+            .take(2)
+            .flatten(),
+    )
+    .join(" ");
+    format!(
+        "Grants are paused for another {left}, because {}.",
+        answers::why_paused(pause)
+    )
 }
 
 fn paused(pause: &Pause) -> Object {
@@ -189,7 +262,10 @@ fn node_fields(node: &NodeReport, pause: &Pause) -> Object {
         .with("cluster_id", hex(&status.cluster_id))
         .with("role", status.role.name())
         .with("leader_slot", status.leader_slot)
-        .with("leader_console", (!console.is_empty()).then(|| format!("http://{console}/")))
+        .with(
+            "leader_console",
+            (!console.is_empty()).then(|| format!("http://{console}/")),
+        )
         .with("term", status.term)
         .with("commit", status.commit)
         .with("applied", status.applied)

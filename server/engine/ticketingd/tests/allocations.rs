@@ -58,14 +58,20 @@ impl Rig {
     fn new() -> Self {
         let mut given = Given::default();
         for (flag, value) in [("listen", "127.0.0.1:0"), ("keepalive", "1h")] {
-            given.add_flag(Given::setting_of_flag(flag).unwrap(), value).unwrap();
+            given
+                .add_flag(Given::setting_of_flag(flag).unwrap(), value)
+                .unwrap();
         }
         let server = Server::in_memory(
             &Settings::load(&given).unwrap(),
             Logger::new(drop, std::time::SystemTime::now, false, Level::Info),
         )
         .unwrap();
-        Rig { server, allocations: 0, requests: 0 }
+        Rig {
+            server,
+            allocations: 0,
+            requests: 0,
+        }
     }
 
     fn receive(&mut self, mut client: &TcpStream, bytes: usize) -> Vec<u8> {
@@ -77,7 +83,12 @@ impl Rig {
                     self.server.turn().unwrap();
                     self.allocations += ALLOCATIONS.get() - before;
                 }
-                read => filled += read.ok().filter(|&read| read > 0).expect("an open connection"),
+                read => {
+                    filled += read
+                        .ok()
+                        .filter(|&read| read > 0)
+                        .expect("an open connection")
+                }
             }
         }
         data
@@ -85,12 +96,17 @@ impl Rig {
 
     fn connect(&mut self, id: u64) -> TcpStream {
         let mut client = TcpStream::connect(self.server.addresses()[0][0].to_string()).unwrap();
-        client.set_nonblocking(true).and_then(|()| client.set_nodelay(true)).unwrap();
+        client
+            .set_nonblocking(true)
+            .and_then(|()| client.set_nodelay(true))
+            .unwrap();
         let greeting = self.receive(&client, GREETING_BYTES);
         let head = [&[PROTOCOL_VERSION][..], &id.to_be_bytes(), &[1; 20]].concat();
         let covered = [MAC_CONTEXT_CLIENT, &greeting, &head, b"test"].concat();
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), &covered);
-        client.write_all(&frame(OP_HELLO, &[&head, mac.as_ref(), b"test"])).unwrap();
+        client
+            .write_all(&frame(OP_HELLO, &[&head, mac.as_ref(), b"test"]))
+            .unwrap();
         assert_eq!(self.receive(&client, 70)[0], REPLY_WELCOME);
         client
     }
@@ -99,33 +115,54 @@ impl Rig {
     fn send(&mut self, mut client: &TcpStream, op: u8, words: &[[u8; 8]], keys: &[Vec<u8>]) {
         let ids = self.requests + 1..;
         self.requests += keys.len() as u64;
-        let frames = ids.zip(words).zip(keys).flat_map(|((id, word), key)| frame(op, &[&id.to_be_bytes(), word, key]));
+        let frames = ids
+            .zip(words)
+            .zip(keys)
+            .flat_map(|((id, word), key)| frame(op, &[&id.to_be_bytes(), word, key]));
         client.write_all(&frames.collect::<Vec<_>>()).unwrap();
     }
 
     fn tokens(&mut self, client: &TcpStream) -> Vec<[u8; 8]> {
         let grants = self.receive(client, IN_FLIGHT * GRANTED_BYTES);
-        assert!(grants.chunks(GRANTED_BYTES).all(|grant| grant[0] == REPLY_GRANTED));
-        grants.chunks(GRANTED_BYTES).map(|grant| grant[11..19].try_into().unwrap()).collect()
+        assert!(grants
+            .chunks(GRANTED_BYTES)
+            .all(|grant| grant[0] == REPLY_GRANTED));
+        grants
+            .chunks(GRANTED_BYTES)
+            .map(|grant| grant[11..19].try_into().unwrap())
+            .collect()
     }
 
     /// Let the first client take new keys, which then pass through the queue of the others.
     fn pass_keys(&mut self, clients: &[TcpStream], key_bytes: impl Fn(usize) -> usize) {
-        let key = |place: usize| [&[place as u8][..], &self.requests.to_le_bytes(), &[b'k'; 64]].concat();
-        let keys: Vec<_> = (0..IN_FLIGHT).map(|place| key(place)[..key_bytes(place)].to_vec()).collect();
+        let key = |place: usize| {
+            [
+                &[place as u8][..],
+                &self.requests.to_le_bytes(),
+                &[b'k'; 64],
+            ]
+            .concat()
+        };
+        let keys: Vec<_> = (0..IN_FLIGHT)
+            .map(|place| key(place)[..key_bytes(place)].to_vec())
+            .collect();
         let wait_and_lease = [(3_600_000 << 32 | 3_600_000_u64).to_be_bytes(); IN_FLIGHT];
         self.send(&clients[0], OP_ACQUIRE, &wait_and_lease, &keys);
         let mut tokens = self.tokens(&clients[0]);
         for mut waiter in &clients[1..] {
             self.send(waiter, OP_ACQUIRE, &wait_and_lease, &keys);
             // The reply to this shows that the requests before it are in their queues.
-            waiter.write_all(&frame(OP_RELEASE, &[&[1; 16], b"not held"])).unwrap();
+            waiter
+                .write_all(&frame(OP_RELEASE, &[&[1; 16], b"not held"]))
+                .unwrap();
             assert_eq!(self.receive(waiter, RELEASED_BYTES)[0], REPLY_NOT_HELD);
         }
         for (place, holder) in clients.iter().enumerate() {
             self.send(holder, OP_RELEASE, &tokens, &keys);
             let replies = self.receive(holder, IN_FLIGHT * RELEASED_BYTES);
-            assert!(replies.chunks(RELEASED_BYTES).all(|reply| reply[0] == REPLY_RELEASED));
+            assert!(replies
+                .chunks(RELEASED_BYTES)
+                .all(|reply| reply[0] == REPLY_RELEASED));
             if let Some(next) = clients.get(place + 1) {
                 tokens = self.tokens(next);
             }
@@ -152,5 +189,8 @@ fn keys_of_up_to_38_bytes_need_no_allocation() {
 #[test]
 fn a_longer_key_needs_one() {
     let count = allocations(|_| 39);
-    assert!((100_000..=100_000 + LATE_GROWTHS_MAX).contains(&count), "{count} allocations");
+    assert!(
+        (100_000..=100_000 + LATE_GROWTHS_MAX).contains(&count),
+        "{count} allocations"
+    );
 }

@@ -13,7 +13,9 @@ mod peer_vectors;
 fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> + '_ {
     let mut state = 1_u64;
     let mut draw = move |end: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
         (state >> 33) as usize % end
     };
     (0..count).map(move |_| {
@@ -37,8 +39,13 @@ fn the_handshake_and_what_follows() {
     for (version, more) in [(4, &[][..]), (5, &sharing)] {
         let hello = [&[b'H', 0, 0x3e, version][..], &[7; 60], b"x"].concat();
         let valid = [&[0x85][..], &hello, &set, more, b"P\0\x0812345678"].concat();
-        let welcomed = mutations(&valid, 5_000).filter(|data| checks::handshake(data)).count();
-        assert!((1_000..4_900).contains(&welcomed), "{welcomed} were welcomed");
+        let welcomed = mutations(&valid, 5_000)
+            .filter(|data| checks::handshake(data))
+            .count();
+        assert!(
+            (1_000..4_900).contains(&welcomed),
+            "{welcomed} were welcomed"
+        );
     }
 }
 
@@ -47,9 +54,12 @@ fn the_frames_of_peers() {
     for (id, wire, _) in peer_vectors::named("frame/") {
         // Without its header, so that the check gives it a fitting one.
         let valid = [&[0x85], &wire[8..], b"more"].concat();
-        mutations(&valid, 2_000).for_each(|data| _ = peer_checks::frames(&data[..data.len().saturating_sub(4)]));
+        mutations(&valid, 2_000)
+            .for_each(|data| _ = peer_checks::frames(&data[..data.len().saturating_sub(4)]));
         let whole = [&[0x05][..], &wire, &wire].concat();
-        let read = mutations(&whole, 500).filter(|data| peer_checks::frames(data) == 2).count();
+        let read = mutations(&whole, 500)
+            .filter(|data| peer_checks::frames(data) == 2)
+            .count();
         assert!((100..300).contains(&read), "{id}: {read} were read");
     }
 }
@@ -58,17 +68,28 @@ fn the_frames_of_peers() {
 fn the_handshake_of_peers() {
     for (id, wire, _) in peer_vectors::named("handshake/") {
         let card = &peer_vectors::split(&wire)[4].1[32..];
-        let admitted = mutations(card, 2_000).filter(|card| peer_checks::card(card)).count();
-        assert!((500..1_950).contains(&admitted), "{id}: {admitted} were admitted");
-        mutations(&[&[0x05][..], &wire].concat(), 500).for_each(|data| _ = peer_checks::frames(&data));
+        let admitted = mutations(card, 2_000)
+            .filter(|card| peer_checks::card(card))
+            .count();
+        assert!(
+            (500..1_950).contains(&admitted),
+            "{id}: {admitted} were admitted"
+        );
+        mutations(&[&[0x05][..], &wire].concat(), 500)
+            .for_each(|data| _ = peer_checks::frames(&data));
     }
 }
 
 #[test]
 fn http_requests() {
     let valid = b"GET /metrics?a=b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
-    let answered = mutations(valid, 20_000).filter(|data| checks::http(data)).count();
-    assert!((5_000..20_000).contains(&answered), "{answered} were answered");
+    let answered = mutations(valid, 20_000)
+        .filter(|data| checks::http(data))
+        .count();
+    assert!(
+        (5_000..20_000).contains(&answered),
+        "{answered} were answered"
+    );
 }
 
 /// `MUTATIONS` sets how many inputs are tried for each call.
@@ -79,9 +100,24 @@ fn admin_calls() {
     let calls: [(&str, &str, &[u8], u16); 8] = [
         ("Status", "proto", b"", 200),
         ("ListTickets", "proto", b"\x0a\x01a\x10\x00\x18\x01", 200),
-        ("ListWaiters", "proto", b"\x0a\x01a\x10\x00\x18\xff\xff\xff\xff\x0f", 200),
-        ("ForceRelease", "proto", b"\x0a\x01a\x10\x01\x1a\x03why", 200),
-        ("ForceRelease", "proto", b"\x0a\x09 \\x41\xe2\x80\xae\xff\x10\x01", 404),
+        (
+            "ListWaiters",
+            "proto",
+            b"\x0a\x01a\x10\x00\x18\xff\xff\xff\xff\x0f",
+            200,
+        ),
+        (
+            "ForceRelease",
+            "proto",
+            b"\x0a\x01a\x10\x01\x1a\x03why",
+            200,
+        ),
+        (
+            "ForceRelease",
+            "proto",
+            b"\x0a\x09 \\x41\xe2\x80\xae\xff\x10\x01",
+            404,
+        ),
         ("TransferLead", "proto", b"\x08\x01\x12\x03why", 400),
         ("TakeSnapshot", "connect+proto", b"\0\0\0\0\0", 200),
         ("Drain", "proto", b"\x0a\x03why", 200),
@@ -94,17 +130,31 @@ fn admin_calls() {
         );
         let valid = [&[0x85], head.as_bytes(), body].concat();
         assert_eq!(admin_checks::admin(&valid), Some(status), "{name}");
-        let same = mutations(&valid, count).filter(|data| admin_checks::admin(data) == Some(status)).count();
-        assert!((count / 5..count).contains(&same), "{name}: {same} got the same status");
+        let same = mutations(&valid, count)
+            .filter(|data| admin_checks::admin(data) == Some(status))
+            .count();
+        assert!(
+            (count / 5..count).contains(&same),
+            "{name}: {same} got the same status"
+        );
         // Most mutations of a whole request never get past its headers.
         for body in mutations(&[body, b"\x78\x01\x78\x01"].concat(), count) {
-            let head = head.replace(&format!("Length: {length}"), &format!("Length: {}", body.len()));
+            let head = head.replace(
+                &format!("Length: {length}"),
+                &format!("Length: {}", body.len()),
+            );
             assert!(admin_checks::admin(&[&[0xFF], head.as_bytes(), &body].concat()).is_some());
         }
         // Neither endless headers nor an endless body may be kept.
         let endless = vec![b'x'; 1 << 21];
-        assert_eq!(admin_checks::admin(&[&[0xFF], &head.as_bytes()[..head.len() - 4], &endless].concat()), Some(431));
-        let head = head.replace(&format!("Length: {length}"), &format!("Length: {}", endless.len()));
+        assert_eq!(
+            admin_checks::admin(&[&[0xFF], &head.as_bytes()[..head.len() - 4], &endless].concat()),
+            Some(431)
+        );
+        let head = head.replace(
+            &format!("Length: {length}"),
+            &format!("Length: {}", endless.len()),
+        );
         assert!(admin_checks::admin(&[&[0xFF], head.as_bytes(), &endless].concat()).is_some());
     }
 }
@@ -114,7 +164,12 @@ fn client_certificates() {
     let file = include_bytes!("ca_and_client.pem");
     let pair = ticketingd::settings::tls::pem::certificates(file).unwrap();
     let valid = [&[1], &pair[0].der[..], checks::NEXT, &pair[1].der].concat();
-    let admitted = mutations(&valid, 5_000).filter(|data| checks::certificates(data)).count();
-    assert!((1_000..2_500).contains(&admitted), "{admitted} were admitted");
+    let admitted = mutations(&valid, 5_000)
+        .filter(|data| checks::certificates(data))
+        .count();
+    assert!(
+        (1_000..2_500).contains(&admitted),
+        "{admitted} were admitted"
+    );
     assert!(!mutations(file, 2_000).any(|data| checks::certificates(&data)));
 }

@@ -14,13 +14,24 @@ use stored::{Outcome, VALID};
 
 const MUTATIONS: usize = 2_000;
 /// Numbers at which arithmetic overflows, and counts for which no memory may be reserved.
-const EXTREMES: [u64; 8] = [0, 1, u32::MAX as u64, 1 << 62, i64::MAX as u64 - 1, 1 << 63, u64::MAX - 1, u64::MAX];
+const EXTREMES: [u64; 8] = [
+    0,
+    1,
+    u32::MAX as u64,
+    1 << 62,
+    i64::MAX as u64 - 1,
+    1 << 63,
+    u64::MAX - 1,
+    u64::MAX,
+];
 
 /// Return an input with up to three changes, whose checksums are mostly repaired. `seed` decides which.
 fn mutation(valid: &[u8], seed: usize) -> Vec<u8> {
     let mut state = (seed as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let mut draw = move |end: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
         (state >> 33) as usize % end
     };
     let mut data = valid.to_vec();
@@ -52,7 +63,11 @@ fn mutation(valid: &[u8], seed: usize) -> Vec<u8> {
 }
 
 fn mutate(target: &str, check: fn(&[u8]) -> Outcome, files: &[Vec<u8>]) {
-    for (number, input) in files.iter().flat_map(|file| [0, 1].map(|it| [&[it], &file[..]].concat())).enumerate() {
+    for (number, input) in files
+        .iter()
+        .flat_map(|file| [0, 1].map(|it| [&[it], &file[..]].concat()))
+        .enumerate()
+    {
         assert_eq!(check(&input), Outcome::Served);
         if let Some(corpus) = std::env::var_os("FUZZ_CORPUS") {
             let folder = Path::new(&corpus).join(target);
@@ -60,7 +75,9 @@ fn mutate(target: &str, check: fn(&[u8]) -> Outcome, files: &[Vec<u8>]) {
             std::fs::write(folder.join(format!("valid-{number}")), input).unwrap();
         }
     }
-    let count = std::env::var("MUTATIONS").map_or(MUTATIONS, |text| text.parse().expect("a number in MUTATIONS"));
+    let count = std::env::var("MUTATIONS").map_or(MUTATIONS, |text| {
+        text.parse().expect("a number in MUTATIONS")
+    });
     let (mut outcomes, mut failed) = (BTreeMap::<_, usize>::new(), Vec::new());
     for seed in 0..count {
         match catch_unwind(|| check(&mutation(&files[seed % files.len()], seed))) {
@@ -71,7 +88,12 @@ fn mutate(target: &str, check: fn(&[u8]) -> Outcome, files: &[Vec<u8>]) {
     println!("{target}: {outcomes:?}");
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     // If either were rare, the mutations would test little.
-    assert!([Outcome::Refused, Outcome::Served].iter().all(|outcome| outcomes[outcome] > count / 10), "{outcomes:?}");
+    assert!(
+        [Outcome::Refused, Outcome::Served]
+            .iter()
+            .all(|outcome| outcomes[outcome] > count / 10),
+        "{outcomes:?}"
+    );
 }
 
 #[test]
@@ -81,14 +103,26 @@ fn logs() {
 
 #[test]
 fn snapshots() {
-    mutate("snapshot", stored::snapshot, std::slice::from_ref(&VALID.snapshot));
+    mutate(
+        "snapshot",
+        stored::snapshot,
+        std::slice::from_ref(&VALID.snapshot),
+    );
 }
 
 /// Random mutations seldom hit a counter exactly. The first bytes of each file have all kinds of them.
 #[test]
 fn counters_that_are_about_to_overflow() {
     for at in 0..512 {
-        let changed = |file: &[u8]| [&[1], &file[..at], &(u64::MAX - 1).to_be_bytes(), &file[at + 8..]].concat();
+        let changed = |file: &[u8]| {
+            [
+                &[1],
+                &file[..at],
+                &(u64::MAX - 1).to_be_bytes(),
+                &file[at + 8..],
+            ]
+            .concat()
+        };
         stored::log(&changed(&VALID.logs[0]));
         stored::snapshot(&changed(&VALID.snapshot));
     }

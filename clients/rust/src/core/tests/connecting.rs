@@ -10,20 +10,28 @@ fn a_round_goes_over_the_endpoints_and_names_each_error() {
     let (_, outcome) = rig.outcomes.pop_front().expect("the end of open");
     let error = outcome.err().expect("a failure");
     assert_eq!(error.kind(), Kind::Connection);
-    assert!(error.to_string().contains("a:5225: cut; b:5225: cut"), "{error}");
+    assert!(
+        error.to_string().contains("a:5225: cut; b:5225: cut"),
+        "{error}"
+    );
     assert!(rig.closed);
 }
 
 #[test]
 fn a_cancelled_open_logs_the_failures_so_far() {
-    for (failures, expected) in [(0, None), (1, Some("a:5225: cut")), (2, Some("a:5225: cut; b:5225: cut"))] {
+    for (failures, expected) in [
+        (0, None),
+        (1, Some("a:5225: cut")),
+        (2, Some("a:5225: cut; b:5225: cut")),
+    ] {
         let mut rig = Rig::new(vec![host("a"), host("b")]);
         rig.core.opening_until_ns += 60 * NS_PER_S;
         (0..failures).for_each(|_| rig.lose_connection());
         rig.pass(100);
         assert_eq!((rig.connects.len(), rig.logs.len()), (failures + 1, 0));
         rig.enter(|core, now| core.close(None, now));
-        let expected = expected.map(|text| format!("connecting was cancelled: no server could be reached: {text}"));
+        let expected = expected
+            .map(|text| format!("connecting was cancelled: no server could be reached: {text}"));
         assert_eq!(rig.logs, expected.as_slice());
     }
 }
@@ -32,7 +40,13 @@ fn a_cancelled_open_logs_the_failures_so_far() {
 fn a_follower_sends_the_client_to_its_leader() {
     let mut rig = Rig::new(vec![host("a"), host("b")]);
     rig.welcome(2, b"c:7");
-    assert_eq!(rig.connects.last().expect("an attempt").1, Endpoint::Tcp { host: "c".into(), port: 7 });
+    assert_eq!(
+        rig.connects.last().expect("an attempt").1,
+        Endpoint::Tcp {
+            host: "c".into(),
+            port: 7
+        }
+    );
     rig.welcome(1, b"c:7");
     assert!(matches!(rig.outcomes.pop_front(), Some((_, Ok(_)))));
 }
@@ -62,12 +76,26 @@ impl Rig {
 fn an_auth_error_fails_callers_and_keeps_what_they_left_on_the_server() {
     let (mut rig, grant) = Rig::hold(Some(60_000));
     let waiting = rig.acquire("other", None, None);
-    let extend = rig.start(Command::Extend { ticket: grant.ticket, lease_ms: None }).0;
-    let deferred = rig.start(Command::Extend { ticket: grant.ticket, lease_ms: None }).0;
+    let extend = rig
+        .start(Command::Extend {
+            ticket: grant.ticket,
+            lease_ms: None,
+        })
+        .0;
+    let deferred = rig
+        .start(Command::Extend {
+            ticket: grant.ticket,
+            lease_ms: None,
+        })
+        .0;
     let ping = rig.start(Command::Ping).0;
     rig.written();
     let never_sent = rig.acquire("unsent", None, None);
-    let release = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let release = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     rig.lose_connection();
     rig.refuse_secret();
     for call in [&waiting, &ping, &never_sent, &release] {
@@ -79,14 +107,32 @@ fn an_auth_error_fails_callers_and_keeps_what_they_left_on_the_server() {
     // A second release call waits for the original release request. Like the first call, it fails
     // when the server rejects the secret.
     let attempts = rig.connects.len();
-    let again = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let again = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     assert!(rig.outcome(&again).is_none());
-    assert_eq!(rig.connects.len(), attempts + 1, "a call begins a round at once");
+    assert_eq!(
+        rig.connects.len(),
+        attempts + 1,
+        "a call begins a round at once"
+    );
     rig.refuse_secret();
     assert_eq!(rig.failed(&again).kind(), Kind::Auth);
-    let last = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let last = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     rig.welcome(0, b"");
-    assert_eq!(rig.written(), ["release request_id=6 token=9 k", "cancel request_id=7 acquire_id=2 other"]);
+    assert_eq!(
+        rig.written(),
+        [
+            "release request_id=6 token=9 k",
+            "cancel request_id=7 acquire_id=2 other"
+        ]
+    );
     rig.reply("released", &[("request_id", 6)]);
     rig.reply("cancelled", &[("request_id", 7)]);
     assert!(matches!(rig.outcome(&last), Some(Ok(_))));
@@ -97,7 +143,10 @@ fn an_auth_error_fails_callers_and_keeps_what_they_left_on_the_server() {
 #[test]
 fn an_auth_error_fails_every_extend_and_the_ticket_goes_on() {
     let (mut rig, grant) = Rig::hold(None);
-    let command = || Command::Extend { ticket: grant.ticket, lease_ms: None };
+    let command = || Command::Extend {
+        ticket: grant.ticket,
+        lease_ms: None,
+    };
     let extends = [rig.start(command()).0, rig.start(command()).0];
     rig.written();
     rig.lose_connection();
@@ -107,14 +156,19 @@ fn an_auth_error_fails_every_extend_and_the_ticket_goes_on() {
     }
     rig.pass(1000);
     rig.welcome(0, b"");
-    assert_eq!(rig.written(), ["extend request_id=3 token=9 lease_ms=30000 k"]);
+    assert_eq!(
+        rig.written(),
+        ["extend request_id=3 token=9 lease_ms=30000 k"]
+    );
 }
 
 #[test]
 fn after_an_auth_error_rounds_go_on_every_second_while_something_is_left_to_undo() {
     for (lease_ms, rounds) in [(1000, 40), (60_000, 60)] {
         let (mut rig, grant) = Rig::hold(Some(lease_ms));
-        rig.start(Command::Release { ticket: grant.ticket });
+        rig.start(Command::Release {
+            ticket: grant.ticket,
+        });
         rig.written();
         rig.lose_connection();
         let first = rig.connects.len();
@@ -122,7 +176,11 @@ fn after_an_auth_error_rounds_go_on_every_second_while_something_is_left_to_undo
         while rig.connects.len() < first + 100 {
             let before = rig.connects.len();
             rig.pass(999);
-            assert_eq!(rig.connects.len(), before, "the next round is a second away");
+            assert_eq!(
+                rig.connects.len(),
+                before,
+                "the next round is a second away"
+            );
             rig.pass(1);
             if rig.connects.len() == before {
                 break;
@@ -130,7 +188,10 @@ fn after_an_auth_error_rounds_go_on_every_second_while_something_is_left_to_undo
             rig.refuse_secret();
         }
         let made = rig.connects.len() - first;
-        assert!((rounds - 1..=rounds).contains(&made), "{made} rounds for a lease of {lease_ms} ms");
+        assert!(
+            (rounds - 1..=rounds).contains(&made),
+            "{made} rounds for a lease of {lease_ms} ms"
+        );
         rig.let_go(&grant);
         rig.expect_nothing_kept();
     }
@@ -157,7 +218,10 @@ fn an_auth_error_releases_a_ticket_that_was_not_handed_out_yet() {
     let mut rig = Rig::ready();
     let call = rig.acquire("k", Some(1000), None);
     rig.written();
-    rig.reply("granted", &[("request_id", 1), ("token", 9), ("waited_ms", 60_000)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 1), ("token", 9), ("waited_ms", 60_000)],
+    );
     rig.written();
     rig.lose_connection();
     rig.refuse_secret();
@@ -171,7 +235,11 @@ fn an_auth_error_releases_a_ticket_that_was_not_handed_out_yet() {
 fn an_auth_error_on_a_standing_connection_keeps_releases_too() {
     let (mut rig, grant) = Rig::hold(Some(60_000));
     let ping = rig.start(Command::Ping).0;
-    let release = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let release = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     rig.written();
     rig.refuse(0, 3);
     assert_eq!(rig.failed(&ping).kind(), Kind::Auth);
@@ -187,12 +255,20 @@ fn short_connections_that_answer_are_50_ms_apart() {
     let (mut rig, _) = Rig::hold(None);
     let (first, until) = (rig.connects.len(), rig.now + NS_PER_S);
     rig.lose_connection();
-    assert_eq!(rig.connects.len(), first + 1, "after a loss the client tries at once");
+    assert_eq!(
+        rig.connects.len(),
+        first + 1,
+        "after a loss the client tries at once"
+    );
     while rig.now < until && rig.connects.len() < first + 100 {
         let attempts = rig.connects.len();
         rig.welcome(0, b"");
         let extend = rig.written().pop().expect("an extend");
-        let id = extend.split(['=', ' ']).nth(2).and_then(|id| id.parse().ok()).expect("its id");
+        let id = extend
+            .split(['=', ' '])
+            .nth(2)
+            .and_then(|id| id.parse().ok())
+            .expect("its id");
         rig.reply("extended", &[("request_id", id), ("lease_ms", 30_000)]);
         rig.lose_connection();
         while rig.connects.len() == attempts {
@@ -217,7 +293,8 @@ fn errors_carry_what_led_to_them() {
         while let Some(cause) = last.source() {
             last = cause;
         }
-        last.downcast_ref::<std::io::Error>().map(std::io::Error::kind)
+        last.downcast_ref::<std::io::Error>()
+            .map(std::io::Error::kind)
     };
     let refused = std::io::ErrorKind::ConnectionRefused;
     let (mut rig, grant) = Rig::hold(Some(5000));
@@ -226,20 +303,29 @@ fn errors_carry_what_led_to_them() {
     rig.lose_connection();
     while rig.core.ticket_error(grant.ticket, rig.now).is_none() || rig.now < 1010 * NS_PER_S {
         let serial = rig.serial();
-        rig.enter(|core, now| core.disconnected(serial, crate::transport::broken(refused.into()), now));
+        rig.enter(|core, now| {
+            core.disconnected(serial, crate::transport::broken(refused.into()), now)
+        });
         rig.pass(100);
     }
     assert_eq!(root(&rig.failed(&ping)), Some(refused));
     assert_eq!(root(&rig.failed(&wait)), Some(refused));
-    let lost = rig.core.ticket_error(grant.ticket, rig.now).expect("a loss");
+    let lost = rig
+        .core
+        .ticket_error(grant.ticket, rig.now)
+        .expect("a loss");
     assert_eq!(root(&lost), Some(refused));
-    assert_eq!(format!("{lost:?}"), "the ticket for \"k\" with token 9 is lost (expired)");
+    assert_eq!(
+        format!("{lost:?}"),
+        "the ticket for \"k\" with token 9 is lost (expired)"
+    );
 }
 
 /// REQ-CONNECT-ADDRESSES REQ-URL-RESOLVE
 #[test]
 fn a_silent_address_is_passed_over_and_a_lost_one_comes_last() {
-    let [one, two, three] = [1, 2, 3].map(|last| std::net::SocketAddr::from(([192, 0, 2, last], 5225)));
+    let [one, two, three] =
+        [1, 2, 3].map(|last| std::net::SocketAddr::from(([192, 0, 2, last], 5225)));
     let resolve = |rig: &mut Rig, addresses| {
         let serial = rig.serial();
         rig.enter(|core, now| core.resolving(serial, now));
@@ -268,14 +354,23 @@ fn a_follower_earns_another_round() {
             rig.pass(50);
             rig.welcome(2, b"hidden:5225");
         }
-        assert_eq!(rig.connects.iter().filter(|(_, to)| *to == host("hidden")).count(), 1);
+        assert_eq!(
+            rig.connects
+                .iter()
+                .filter(|(_, to)| *to == host("hidden"))
+                .count(),
+            1
+        );
         if followers == 30 {
             rig.pass(50);
             rig.welcome(1, b"");
         }
         match rig.outcomes.pop_front().expect("the end of open").1 {
             Ok(_) => assert_eq!(followers, 30),
-            Err(error) => assert!(followers == 31 && error.to_string().contains("--advertise"), "{error}"),
+            Err(error) => assert!(
+                followers == 31 && error.to_string().contains("--advertise"),
+                "{error}"
+            ),
         }
     }
 }
@@ -283,8 +378,18 @@ fn a_follower_earns_another_round() {
 /// REQ-URL-SPACE
 #[test]
 fn white_space_around_a_url_and_its_commas_is_ignored() {
-    assert_eq!(Target::parse(" ticketing://a, b ,\tc\r\n").expect("a URL").endpoints, ["a", "b", "c"].map(host));
-    for (url, hint) in [("a:1 b:2", "with commas"), ("a,", "be host:port"), ("a:0", "65535"), ("::1", "brackets)")] {
+    assert_eq!(
+        Target::parse(" ticketing://a, b ,\tc\r\n")
+            .expect("a URL")
+            .endpoints,
+        ["a", "b", "c"].map(host)
+    );
+    for (url, hint) in [
+        ("a:1 b:2", "with commas"),
+        ("a,", "be host:port"),
+        ("a:0", "65535"),
+        ("::1", "brackets)"),
+    ] {
         let error = Target::parse(&format!("ticketing://{url}")).expect_err("a refusal");
         assert!(error.to_string().ends_with(hint), "{error}");
     }
@@ -296,6 +401,10 @@ fn an_unset_secret_is_reported_as_unset() {
     let mut rig = Rig::new(vec![host("a")]);
     rig.core.settings.secret.clear();
     rig.refuse_secret();
-    let error = rig.outcomes.pop_front().and_then(|(_, outcome)| outcome.err()).expect("a failure");
+    let error = rig
+        .outcomes
+        .pop_front()
+        .and_then(|(_, outcome)| outcome.err())
+        .expect("a failure");
     assert!(error.to_string().contains("no secret is set"), "{error}");
 }

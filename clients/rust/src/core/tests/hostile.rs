@@ -4,7 +4,11 @@ use super::*;
 
 #[test]
 fn a_wrong_proof_or_garbage_rules_the_endpoint_out() {
-    for garbage in [&b"HTTP/1.1 400"[..], &[0x15, 3, 3], b"TICKET\x04\x04\x02\xff0123456789abcdef"] {
+    for garbage in [
+        &b"HTTP/1.1 400"[..],
+        &[0x15, 3, 3],
+        b"TICKET\x04\x04\x02\xff0123456789abcdef",
+    ] {
         let mut rig = Rig::new(vec![host("a")]);
         let serial = rig.serial();
         rig.receive(garbage);
@@ -17,7 +21,10 @@ fn a_wrong_proof_or_garbage_rules_the_endpoint_out() {
 #[test]
 fn replies_to_nothing_end_the_connection() {
     for (name, fields) in [
-        ("granted", vec![("request_id", 7), ("token", 9), ("waited_ms", 0)]),
+        (
+            "granted",
+            vec![("request_id", 7), ("token", 9), ("waited_ms", 0)],
+        ),
         ("released", vec![("request_id", 1)]),
         ("ping", vec![("echo", 0)]),
     ] {
@@ -34,7 +41,11 @@ fn replies_to_nothing_end_the_connection() {
 
 #[test]
 fn errors_about_a_request_settle_it() {
-    for (code, kind) in [(1, Kind::Protocol), (2, Kind::InvalidArgument), (11, Kind::Auth)] {
+    for (code, kind) in [
+        (1, Kind::Protocol),
+        (2, Kind::InvalidArgument),
+        (11, Kind::Auth),
+    ] {
         let mut rig = Rig::ready();
         let call = rig.acquire("k", None, None);
         rig.written();
@@ -44,7 +55,10 @@ fn errors_about_a_request_settle_it() {
     let (mut rig, grant) = Rig::hold(None);
     rig.refuse(0, 7);
     assert!(rig.closed, "a newer client took over");
-    let error = rig.core.ticket_error(grant.ticket, rig.now).expect("a loss");
+    let error = rig
+        .core
+        .ticket_error(grant.ticket, rig.now)
+        .expect("a loss");
     assert_eq!(error.lost_reason(), Some(LostReason::TakenOver));
 }
 
@@ -55,7 +69,12 @@ fn urls_are_read_or_refused() {
     let names: Vec<String> = target.endpoints.iter().map(Endpoint::to_string).collect();
     assert_eq!(names, ["a:1", "[::1]:5225", "b:5225"]);
     let unix = Target::parse("ticketing+unix:///run/a%20b").expect("a URL");
-    assert_eq!(unix.endpoints, [Endpoint::Unix { path: "/run/a b".into() }]);
+    assert_eq!(
+        unix.endpoints,
+        [Endpoint::Unix {
+            path: "/run/a b".into()
+        }]
+    );
     for wrong in [
         "",
         "http://a",
@@ -102,12 +121,22 @@ fn arguments_are_checked_before_anything_is_sent() {
     let many: Vec<Vec<u8>> = (0..17u8).map(|byte| vec![byte]).collect();
     for keys in [vec![], vec![Vec::new()], vec![long], many] {
         let call = Call::default();
-        let command = Command::Acquire { keys, limit: EXCLUSIVE, options: AcquireOptions::default() };
-        let error = rig.enter(|core, now| core.start(command, &call, now)).err().expect("a refusal");
+        let command = Command::Acquire {
+            keys,
+            limit: EXCLUSIVE,
+            options: AcquireOptions::default(),
+        };
+        let error = rig
+            .enter(|core, now| core.start(command, &call, now))
+            .err()
+            .expect("a refusal");
         assert_eq!(error.kind(), Kind::InvalidArgument);
     }
     rig.acquire("k", None, None);
-    assert_eq!(rig.written(), ["acquire request_id=1 wait_ms=4294967295 lease_ms=30000 k"]);
+    assert_eq!(
+        rig.written(),
+        ["acquire request_id=1 wait_ms=4294967295 lease_ms=30000 k"]
+    );
 }
 
 /// Feeds the core a mix of valid frames and random bytes, truncated at random points. The core must
@@ -140,7 +169,10 @@ fn hostile_bytes_end_the_connection_and_nothing_else() {
                 1 => encode(
                     Sender::Server,
                     "extended",
-                    &[("request_id", Field::Number(draw(4) as u64)), ("lease_ms", Field::Number(draw(100_000) as u64))],
+                    &[
+                        ("request_id", Field::Number(draw(4) as u64)),
+                        ("lease_ms", Field::Number(draw(100_000) as u64)),
+                    ],
                 )
                 .expect("a frame"),
                 2 => {
@@ -156,7 +188,10 @@ fn hostile_bytes_end_the_connection_and_nothing_else() {
             }
             rig.receive(&data);
             rig.written();
-            assert!(rig.core.link.rest.len() <= 1287, "one unfinished frame at most");
+            assert!(
+                rig.core.link.rest.len() <= 1287,
+                "one unfinished frame at most"
+            );
         }
     }
 }

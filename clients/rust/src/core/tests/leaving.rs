@@ -8,13 +8,23 @@ const HOUR_MS: Option<u32> = Some(3_600_000);
 #[test]
 fn an_unanswered_release_succeeds_at_the_reply_timeout_and_stays_queued() {
     let (mut rig, grant) = Rig::hold(HOUR_MS);
-    let release = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let release = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     rig.written();
     rig.pass(9_999);
     assert!(rig.outcome(&release).is_none());
     rig.pass(1);
     assert!(matches!(rig.outcome(&release), Some(Ok(_))));
-    assert_eq!(rig.logs.iter().filter(|line| line.contains("stays queued")).count(), 1);
+    assert_eq!(
+        rig.logs
+            .iter()
+            .filter(|line| line.contains("stays queued"))
+            .count(),
+        1
+    );
     rig.lose_connection();
     rig.welcome(0, b"");
     assert_eq!(rig.written(), ["release request_id=2 token=9 k"]);
@@ -51,7 +61,11 @@ fn waiting_for_one_s_own_key_warns_once_after_ten_seconds() {
     rig.pass(9_999);
     assert!(rig.logs.is_empty(), "{:?}", rig.logs);
     rig.pass(4_000);
-    assert!(rig.logs.len() == 1 && rig.logs[0].contains("holds itself"), "{:?}", rig.logs);
+    assert!(
+        rig.logs.len() == 1 && rig.logs[0].contains("holds itself"),
+        "{:?}",
+        rig.logs
+    );
 }
 
 /// REQ-EVENT-LONGWAIT
@@ -70,12 +84,21 @@ fn long_waits_for_a_key_warn_once_until_they_have_all_ended() {
         std::mem::take(&mut rig.logs)
     };
     let warning = |key| format!("still waiting for \"{key}\" after 10s");
-    assert_eq!(wait(&mut rig, &["k", "k", "other"]), [warning("k"), warning("other")]);
+    assert_eq!(
+        wait(&mut rig, &["k", "k", "other"]),
+        [warning("k"), warning("other")]
+    );
     rig.reply("timed_out", &[("request_id", 1)]);
     assert_eq!(wait(&mut rig, &["k"]), [""; 0]);
     rig.reply("timed_out", &[("request_id", 2)]);
-    rig.reply("granted", &[("request_id", 4), ("token", 9), ("waited_ms", 10_000)]);
-    assert_eq!(wait(&mut rig, &["k"]), [warning("k") + ", which this client holds itself (locks are not reentrant)"]);
+    rig.reply(
+        "granted",
+        &[("request_id", 4), ("token", 9), ("waited_ms", 10_000)],
+    );
+    assert_eq!(
+        wait(&mut rig, &["k"]),
+        [warning("k") + ", which this client holds itself (locks are not reentrant)"]
+    );
 }
 
 /// REQ-EVENT-LONGWAIT

@@ -25,10 +25,20 @@ const SECRET: &[u8] = b"secret";
 /// Builds a `holders` frame, valid or not, for 20 holders, 3 waiters and a pause of 250 ms. Each
 /// listed holder has a limit and a label, and the tokens count from 1.
 fn holders_frame(request_id: u64, listed: &[(u16, &[u8])]) -> Vec<u8> {
-    let mut body = [&request_id.to_be_bytes()[..], &[20, 3, 250].map(u32::to_be_bytes).concat()].concat();
+    let mut body = [
+        &request_id.to_be_bytes()[..],
+        &[20, 3, 250].map(u32::to_be_bytes).concat(),
+    ]
+    .concat();
     for (token, (limit, label)) in (1_u64..).zip(listed) {
         body.extend(
-            [&token.to_be_bytes()[..], &limit.to_be_bytes(), &[0, 0, 0, 99, label.len() as u8], label].concat(),
+            [
+                &token.to_be_bytes()[..],
+                &limit.to_be_bytes(),
+                &[0, 0, 0, 99, label.len() as u8],
+                label,
+            ]
+            .concat(),
         );
     }
     [&b"Q"[..], &(body.len() as u16).to_be_bytes(), &body].concat()
@@ -55,7 +65,10 @@ struct Rig {
 }
 
 fn host(name: &str) -> Endpoint {
-    Endpoint::Tcp { host: name.into(), port: 5225 }
+    Endpoint::Tcp {
+        host: name.into(),
+        port: 5225,
+    }
 }
 
 impl Rig {
@@ -98,7 +111,10 @@ impl Rig {
     fn ready() -> Self {
         let mut rig = Self::new(vec![host("a")]);
         rig.welcome(0, b"");
-        assert!(matches!(rig.outcomes.pop_front(), Some((_, Ok(Value::Nothing)))));
+        assert!(matches!(
+            rig.outcomes.pop_front(),
+            Some((_, Ok(Value::Nothing)))
+        ));
         rig
     }
 
@@ -108,7 +124,10 @@ impl Rig {
         for effect in std::mem::take(&mut self.core.effects) {
             match effect {
                 Effect::Settled(call, outcome) => {
-                    let twice = self.outcomes.iter().any(|(other, _)| Arc::ptr_eq(other, &call));
+                    let twice = self
+                        .outcomes
+                        .iter()
+                        .any(|(other, _)| Arc::ptr_eq(other, &call));
                     assert!(!twice, "a call was settled twice");
                     self.outcomes.push_back((call, outcome));
                 }
@@ -145,7 +164,9 @@ impl Rig {
             for (name, value) in fields {
                 match value {
                     Field::Number(number) => text += &format!(" {name}={number}"),
-                    Field::Bytes(bytes) if name == "key" => text += &format!(" {}", bytes.escape_ascii()),
+                    Field::Bytes(bytes) if name == "key" => {
+                        text += &format!(" {}", bytes.escape_ascii())
+                    }
                     Field::Bytes(_) | Field::Keys(_) => {}
                 }
             }
@@ -156,7 +177,10 @@ impl Rig {
     }
 
     fn reply(&mut self, name: &str, fields: &[(&str, u64)]) {
-        let fields: Vec<(&str, Field)> = fields.iter().map(|(name, value)| (*name, Field::Number(*value))).collect();
+        let fields: Vec<(&str, Field)> = fields
+            .iter()
+            .map(|(name, value)| (*name, Field::Number(*value)))
+            .collect();
         let frame = encode(Sender::Server, name, &fields).expect("a legal frame");
         self.receive(&frame);
     }
@@ -189,9 +213,20 @@ impl Rig {
         let is_scout = self.core.link.is_scout(self.serial());
         if !is_scout {
             let hello = self.written();
-            assert!(hello[0].starts_with(&format!("hello version={} client_id=42", self.version.min(5))), "{hello:?}");
+            assert!(
+                hello[0].starts_with(&format!(
+                    "hello version={} client_id=42",
+                    self.version.min(5)
+                )),
+                "{hello:?}"
+            );
         }
-        let welcome = Welcome { role, keepalive_s: 5, fingerprint: &[self.service; 32], leader };
+        let welcome = Welcome {
+            role,
+            keepalive_s: 5,
+            fingerprint: &[self.service; 32],
+            leader,
+        };
         let nonce = client_nonce(&self.core.settings.seed, u64::from(self.core.link.hellos));
         let proof = welcome.proof(SECRET, &greeting, &nonce);
         let fields = [
@@ -223,18 +258,37 @@ impl Rig {
 
     fn start(&mut self, command: Command) -> (Call, Option<super::requests::RequestKey>) {
         let call = Call::default();
-        let request = self.enter(|core, now| core.start(command, &call, now)).expect("a call that can begin");
+        let request = self
+            .enter(|core, now| core.start(command, &call, now))
+            .expect("a call that can begin");
         (call, request)
     }
 
     fn acquire(&mut self, key: &str, lease_ms: Option<u32>, wait_ms: Option<u32>) -> Call {
-        let options = AcquireOptions { lease_ms, wait_ms, auto_extend: None };
-        self.start(Command::Acquire { keys: vec![key.into()], limit: EXCLUSIVE, options }).0
+        let options = AcquireOptions {
+            lease_ms,
+            wait_ms,
+            auto_extend: None,
+        };
+        self.start(Command::Acquire {
+            keys: vec![key.into()],
+            limit: EXCLUSIVE,
+            options,
+        })
+        .0
     }
 
     fn share(&mut self, key: &str, limit: u16) -> Call {
-        let options = AcquireOptions { lease_ms: Some(60_000), ..AcquireOptions::default() };
-        self.start(Command::Acquire { keys: vec![key.into()], limit, options }).0
+        let options = AcquireOptions {
+            lease_ms: Some(60_000),
+            ..AcquireOptions::default()
+        };
+        self.start(Command::Acquire {
+            keys: vec![key.into()],
+            limit,
+            options,
+        })
+        .0
     }
 
     fn inspect(&mut self, key: &str) -> Call {
@@ -242,7 +296,10 @@ impl Rig {
     }
 
     fn outcome(&mut self, call: &Call) -> Option<Outcome> {
-        let at = self.outcomes.iter().position(|(other, _)| Arc::ptr_eq(other, call))?;
+        let at = self
+            .outcomes
+            .iter()
+            .position(|(other, _)| Arc::ptr_eq(other, call))?;
         self.outcomes.remove(at).map(|(_, outcome)| outcome)
     }
 
@@ -268,7 +325,10 @@ impl Rig {
         let mut rig = Self::ready();
         let call = rig.acquire("k", lease_ms, None);
         rig.written();
-        rig.reply("granted", &[("request_id", 1), ("token", 9), ("waited_ms", 0)]);
+        rig.reply(
+            "granted",
+            &[("request_id", 1), ("token", 9), ("waited_ms", 0)],
+        );
         let grant = rig.granted(&call);
         (rig, grant)
     }

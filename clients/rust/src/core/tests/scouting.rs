@@ -50,7 +50,10 @@ fn scouts_take_turns_until_a_node_names_a_new_leader() {
     expect_attempt(&mut rig, 625, "b");
     rig.service = 1;
     rig.welcome(1, b"b:5225");
-    assert_eq!((rig.disconnects.contains(&1), &rig.events[..]), (false, &["connected"][..]));
+    assert_eq!(
+        (rig.disconnects.contains(&1), &rig.events[..]),
+        (false, &["connected"][..])
+    );
     rig.service = 0;
     rig.welcome(2, b"d:5225");
     assert!(rig.disconnects.contains(&1));
@@ -73,7 +76,10 @@ fn a_scout_tries_the_addresses_of_the_only_name_and_ends_when_the_leader_speaks(
     let pong = encode(Sender::Server, "ping", &[("echo", Field::Number(0))]).unwrap();
     rig.enter(|core, now| core.receive(1, &pong, now));
     rig.pass(4_999);
-    assert_eq!((rig.connects.len(), &rig.disconnects[..]), (4, &[2, 3, 4][..]));
+    assert_eq!(
+        (rig.connects.len(), &rig.disconnects[..]),
+        (4, &[2, 3, 4][..])
+    );
 }
 
 /// REQ-ALIVE-STOPPED REQ-ALIVE-DEAD

@@ -21,7 +21,9 @@ fn the_greeting_keeps_the_time_that_it_had_left() {
     rig.pass(1_999);
     assert!(rig.disconnects.is_empty());
     rig.pass(1);
-    assert!(matches!(rig.outcomes.pop_front(), Some((_, Err(error))) if error.to_string().contains("no greeting")));
+    assert!(
+        matches!(rig.outcomes.pop_front(), Some((_, Err(error))) if error.to_string().contains("no greeting"))
+    );
 }
 
 /// REQ-HOST-STALL
@@ -55,7 +57,9 @@ fn after_a_stall_the_client_pings_at_once_and_then_judges_the_silence() {
 /// been down.
 #[test]
 fn stalls_prolong_close_until_a_round_of_its_own_fails() {
-    for (failed_rounds, stall_ms, stalls) in [(0, 1_000, 5), (1, 1_000, 5), (2, 1_000, 2), (0, 60_000, 2)] {
+    for (failed_rounds, stall_ms, stalls) in
+        [(0, 1_000, 5), (1, 1_000, 5), (2, 1_000, 2), (0, 60_000, 2)]
+    {
         let (mut rig, _) = Rig::hold(Some(600_000));
         rig.lose_connection();
         rig.pass(200);

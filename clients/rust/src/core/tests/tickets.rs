@@ -6,10 +6,20 @@ use super::*;
 fn a_key_is_acquired_extended_and_released() {
     let (mut rig, grant) = Rig::hold(None);
     rig.pass(10_000);
-    assert_eq!(rig.written(), ["ping echo=0", "extend request_id=2 token=9 lease_ms=30000 k"]);
+    assert_eq!(
+        rig.written(),
+        [
+            "ping echo=0",
+            "extend request_id=2 token=9 lease_ms=30000 k"
+        ]
+    );
     rig.reply("ping", &[("echo", 0)]);
     rig.reply("extended", &[("request_id", 2), ("lease_ms", 30_000)]);
-    let release = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let release = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     assert_eq!(rig.written(), ["release request_id=3 token=9 k"]);
     rig.reply("released", &[("request_id", 3)]);
     assert!(matches!(rig.outcome(&release), Some(Ok(_))));
@@ -25,10 +35,16 @@ fn expiry_is_from_the_sending_less_what_clocks_may_differ_by() {
     rig.written();
     let sent = rig.now;
     rig.pass(300);
-    rig.reply("granted", &[("request_id", 1), ("token", 9), ("waited_ms", 200)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 1), ("token", 9), ("waited_ms", 200)],
+    );
     let grant = rig.granted(&call);
     let lasts = 10_200 * NS_PER_MS;
-    assert_eq!(rig.core.expires_ns(grant.ticket), sent + lasts - lasts / 500);
+    assert_eq!(
+        rig.core.expires_ns(grant.ticket),
+        sent + lasts - lasts / 500
+    );
 }
 
 #[test]
@@ -39,14 +55,32 @@ fn a_ticket_is_lost_once_and_for_its_reason() {
             Some(code) => rig.reply("dropped", &[("token", 9), ("reason", code)]),
             None => rig.pass(1000),
         }
-        let error = rig.core.ticket_error(grant.ticket, rig.now).expect("a loss");
-        assert_eq!((error.kind(), error.lost_reason()), (Kind::Lost, Some(reason)));
+        let error = rig
+            .core
+            .ticket_error(grant.ticket, rig.now)
+            .expect("a loss");
+        assert_eq!(
+            (error.kind(), error.lost_reason()),
+            (Kind::Lost, Some(reason))
+        );
         assert_eq!(rig.events.iter().filter(|kind| **kind == "lost").count(), 1);
-        let extend = rig.start(Command::Extend { ticket: grant.ticket, lease_ms: None }).0;
+        let extend = rig
+            .start(Command::Extend {
+                ticket: grant.ticket,
+                lease_ms: None,
+            })
+            .0;
         assert_eq!(rig.failed(&extend).kind(), Kind::Lost);
-        let release = rig.start(Command::Release { ticket: grant.ticket }).0;
+        let release = rig
+            .start(Command::Release {
+                ticket: grant.ticket,
+            })
+            .0;
         if dropped.is_some() {
-            assert!(rig.written().is_empty(), "nothing is sent after the server said that it ended");
+            assert!(
+                rig.written().is_empty(),
+                "nothing is sent after the server said that it ended"
+            );
         } else {
             assert_eq!(rig.written(), ["release request_id=2 token=9 k"]);
             rig.reply("not_held", &[("request_id", 2)]);
@@ -60,7 +94,10 @@ fn a_release_after_the_end_of_the_client_returns() {
     let (mut rig, old) = Rig::hold(Some(1000));
     let call = rig.acquire("new", Some(100_000), None);
     rig.written();
-    rig.reply("granted", &[("request_id", 2), ("token", 10), ("waited_ms", 0)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 2), ("token", 10), ("waited_ms", 0)],
+    );
     let new = rig.granted(&call);
     for ticket in [old.ticket, new.ticket] {
         rig.now = rig.core.expires_ns(ticket); // A minute later, the core forgets the first.
@@ -81,19 +118,32 @@ fn after_a_reconnect_all_is_sent_again_and_tickets_are_asked_about() {
     let sent = rig.written();
     assert_eq!(
         sent,
-        ["acquire request_id=2 wait_ms=4294967295 lease_ms=30000 other", "extend request_id=3 token=9 lease_ms=1 k"]
+        [
+            "acquire request_id=2 wait_ms=4294967295 lease_ms=30000 other",
+            "extend request_id=3 token=9 lease_ms=1 k"
+        ]
     );
     rig.reply("not_held", &[("request_id", 3)]);
-    let error = rig.core.ticket_error(grant.ticket, rig.now).expect("a loss");
+    let error = rig
+        .core
+        .ticket_error(grant.ticket, rig.now)
+        .expect("a loss");
     assert_eq!(error.lost_reason(), Some(LostReason::NotHeld));
-    rig.reply("granted", &[("request_id", 2), ("token", 10), ("waited_ms", 0)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 2), ("token", 10), ("waited_ms", 0)],
+    );
     rig.granted(&waiting);
 }
 
 #[test]
 fn a_release_that_was_sent_before_is_done_where_the_server_knows_no_ticket() {
     let (mut rig, grant) = Rig::hold(Some(60_000));
-    let release = rig.start(Command::Release { ticket: grant.ticket }).0;
+    let release = rig
+        .start(Command::Release {
+            ticket: grant.ticket,
+        })
+        .0;
     rig.written();
     rig.lose_connection();
     rig.welcome(0, b"");
@@ -107,16 +157,27 @@ fn an_abandoned_acquire_is_cancelled_if_it_was_sent() {
     let mut rig = Rig::ready();
     let options = AcquireOptions::default();
     for sent in [false, true] {
-        let (_, request) = rig.start(Command::Acquire { keys: vec![b"k".to_vec()], limit: EXCLUSIVE, options });
+        let (_, request) = rig.start(Command::Acquire {
+            keys: vec![b"k".to_vec()],
+            limit: EXCLUSIVE,
+            options,
+        });
         if sent {
             rig.written();
         }
         rig.enter(|core, now| core.abandon(request.expect("a request"), None, now));
-        let wanted: &[&str] = if sent { &["cancel request_id=3 acquire_id=2 k"] } else { &[] };
+        let wanted: &[&str] = if sent {
+            &["cancel request_id=3 acquire_id=2 k"]
+        } else {
+            &[]
+        };
         assert_eq!(rig.written(), wanted);
     }
     // A grant that arrives after the cancel was sent is ignored.
-    rig.reply("granted", &[("request_id", 2), ("token", 9), ("waited_ms", 0)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 2), ("token", 9), ("waited_ms", 0)],
+    );
     rig.reply("cancelled", &[("request_id", 3)]);
     assert!(rig.outcomes.is_empty());
     rig.expect_nothing_kept();
@@ -125,10 +186,16 @@ fn an_abandoned_acquire_is_cancelled_if_it_was_sent() {
 #[test]
 fn a_grant_that_its_caller_does_not_see_is_released() {
     let mut rig = Rig::ready();
-    let (call, request) =
-        rig.start(Command::Acquire { keys: vec![b"k".to_vec()], limit: EXCLUSIVE, options: AcquireOptions::default() });
+    let (call, request) = rig.start(Command::Acquire {
+        keys: vec![b"k".to_vec()],
+        limit: EXCLUSIVE,
+        options: AcquireOptions::default(),
+    });
     rig.written();
-    rig.reply("granted", &[("request_id", 1), ("token", 9), ("waited_ms", 0)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 1), ("token", 9), ("waited_ms", 0)],
+    );
     let outcome = rig.outcome(&call);
     rig.enter(|core, now| core.abandon(request.expect("a request"), outcome, now));
     assert_eq!(rig.written(), ["release request_id=2 token=9 k"]);
@@ -165,7 +232,10 @@ fn a_try_without_an_answer_fails() {
     rig.written();
     rig.pass(1_000);
     let error = rig.failed(&call);
-    assert!(error.kind() == Kind::Connection && error.is_timeout(), "{error}");
+    assert!(
+        error.kind() == Kind::Connection && error.is_timeout(),
+        "{error}"
+    );
 }
 
 #[test]
@@ -173,9 +243,15 @@ fn a_long_wait_is_confirmed_before_the_ticket_is_handed_out() {
     let mut rig = Rig::ready();
     let call = rig.acquire("k", Some(1000), None);
     rig.written();
-    rig.reply("granted", &[("request_id", 1), ("token", 9), ("waited_ms", 60_000)]);
+    rig.reply(
+        "granted",
+        &[("request_id", 1), ("token", 9), ("waited_ms", 60_000)],
+    );
     assert!(rig.outcome(&call).is_none());
-    assert_eq!(rig.written(), ["extend request_id=2 token=9 lease_ms=1000 k"]);
+    assert_eq!(
+        rig.written(),
+        ["extend request_id=2 token=9 lease_ms=1000 k"]
+    );
     let sent = rig.now;
     rig.reply("extended", &[("request_id", 2), ("lease_ms", 1000)]);
     let grant = rig.granted(&call);
@@ -188,9 +264,18 @@ fn closing_cancels_what_waits_and_releases_what_is_held_in_order() {
     let waiting = rig.acquire("k2", None, None);
     rig.written();
     let close = rig.start(Command::Close).0;
-    assert_eq!(rig.written(), ["release request_id=3 token=9 k", "cancel request_id=4 acquire_id=2 k2"]);
+    assert_eq!(
+        rig.written(),
+        [
+            "release request_id=3 token=9 k",
+            "cancel request_id=4 acquire_id=2 k2"
+        ]
+    );
     assert_eq!(rig.failed(&waiting).kind(), Kind::Closed);
-    let loss = rig.core.ticket_error(grant.ticket, rig.now).expect("REQ-SHUT-LOST");
+    let loss = rig
+        .core
+        .ticket_error(grant.ticket, rig.now)
+        .expect("REQ-SHUT-LOST");
     assert_eq!(loss.lost_reason(), Some(LostReason::Closed));
     rig.reply("released", &[("request_id", 3)]);
     assert!(!rig.closed);
@@ -213,7 +298,10 @@ fn a_close_that_has_no_answer_ends_after_a_second() {
 #[test]
 fn a_hand_over_is_immediate() {
     let (mut rig, grant) = Rig::hold(None);
-    let command = || Command::Extend { ticket: grant.ticket, lease_ms: None };
+    let command = || Command::Extend {
+        ticket: grant.ticket,
+        lease_ms: None,
+    };
     let extends = [rig.start(command()).0, rig.start(command()).0];
     rig.written();
     let reference = rig.enter(|core, now| core.hand_over(grant.ticket, now));
@@ -238,9 +326,13 @@ fn a_hand_over_is_immediate() {
 #[test]
 fn an_extend_that_is_unanswered_at_a_hand_over_is_not_sent_again() {
     let (mut rig, grant) = Rig::hold(None);
-    rig.start(Command::Extend { ticket: grant.ticket, lease_ms: None });
+    rig.start(Command::Extend {
+        ticket: grant.ticket,
+        lease_ms: None,
+    });
     rig.written();
-    rig.enter(|core, now| core.hand_over(grant.ticket, now)).expect("a reference");
+    rig.enter(|core, now| core.hand_over(grant.ticket, now))
+        .expect("a reference");
     rig.lose_connection();
     rig.welcome(0, b"");
     assert!(rig.written().is_empty());

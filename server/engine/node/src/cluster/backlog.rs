@@ -19,7 +19,12 @@ pub struct Backlog {
 
 impl Backlog {
     pub fn new(stored_index: u64) -> Self {
-        Backlog { entries: VecDeque::new(), stored_index, bytes: 0, is_reading: false }
+        Backlog {
+            entries: VecDeque::new(),
+            stored_index,
+            bytes: 0,
+            is_reading: false,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -28,7 +33,9 @@ impl Backlog {
 
     /// Whether `take` would return an entry.
     pub fn is_ready(&self) -> bool {
-        self.entries.front().is_some_and(|entry| entry.payload.cached().is_some())
+        self.entries
+            .front()
+            .is_some_and(|entry| entry.payload.cached().is_some())
     }
 
     fn counted(&self, entry: &Entry) -> usize {
@@ -40,7 +47,10 @@ impl Backlog {
     }
 
     pub fn add(&mut self, entries: Vec<Entry>) {
-        self.bytes += entries.iter().map(|entry| self.counted(entry)).sum::<usize>();
+        self.bytes += entries
+            .iter()
+            .map(|entry| self.counted(entry))
+            .sum::<usize>();
         if self.entries.is_empty() {
             // This reuses the list's memory, and frees that of the long list after a start.
             self.entries = entries.into();
@@ -63,19 +73,33 @@ impl Backlog {
             return None;
         }
         // A later entry may have replaced a stored one, and the disk keeps the old one until the next sync.
-        Some((first, self.entries.iter().rfind(|entry| entry.payload.cached().is_none())?.index))
+        Some((
+            first,
+            self.entries
+                .iter()
+                .rfind(|entry| entry.payload.cached().is_none())?
+                .index,
+        ))
     }
 
     /// Whether the entries from `first` on are still wanted. A snapshot may have replaced them.
     pub fn awaits(&self, first: u64) -> bool {
-        self.is_reading && self.entries.front().is_some_and(|entry| entry.index == first)
+        self.is_reading
+            && self
+                .entries
+                .front()
+                .is_some_and(|entry| entry.index == first)
     }
 
     /// Take the payloads of the first entries from the same entries as they were read.
     pub fn fill(&mut self, read: Vec<Entry>) {
         self.is_reading = false;
         for (entry, read) in self.entries.iter_mut().zip(read) {
-            assert_eq!((entry.index, entry.term), (read.index, read.term), "the disk has another entry than the log");
+            assert_eq!(
+                (entry.index, entry.term),
+                (read.index, read.term),
+                "the disk has another entry than the log"
+            );
             entry.payload = read.payload;
         }
     }
@@ -84,7 +108,12 @@ impl Backlog {
     /// because the leader asks again after each heartbeat.
     pub fn sendable(&self, mut messages: Vec<Message>, is_paused: bool) -> Vec<Message> {
         if is_paused || self.bytes > BYTES_MAX {
-            messages.retain(|message| !matches!(message.body, Body::AppendReply(AppendReply { accepted: true, .. })));
+            messages.retain(|message| {
+                !matches!(
+                    message.body,
+                    Body::AppendReply(AppendReply { accepted: true, .. })
+                )
+            });
         }
         messages
     }

@@ -43,11 +43,18 @@ impl Callers {
         self.until_ns = now_ns + (self.commit_ns / 4 * 3).min(WAIT_MAX_NS);
         let (from_ns, until_ns) = self.watched_ns;
         if now_ns > until_ns {
-            let is_back = |&number: &u64| heard_ns(number).is_some_and(|at_ns| from_ns < at_ns && at_ns <= until_ns);
+            let is_back = |&number: &u64| {
+                heard_ns(number).is_some_and(|at_ns| from_ns < at_ns && at_ns <= until_ns)
+            };
             let are_all_back = self.watched.iter().all(is_back);
-            self.trust = if are_all_back { TRUST_MAX.min(self.trust + 1) } else { self.trust.saturating_sub(MISS) };
+            self.trust = if are_all_back {
+                TRUST_MAX.min(self.trust + 1)
+            } else {
+                self.trust.saturating_sub(MISS)
+            };
             self.watched.clear();
-            self.watched.extend(numbers.iter().step_by(1 + numbers.len() / WATCHED_MAX));
+            self.watched
+                .extend(numbers.iter().step_by(1 + numbers.len() / WATCHED_MAX));
             self.watched_ns = (now_ns, self.until_ns);
         }
     }

@@ -50,7 +50,12 @@ pub struct Interpreter {
 
 impl Interpreter {
     /// End a node's turn and perform its I/O. Return when the next turn is due, or `NEVER`.
-    pub fn run_turn<S>(&mut self, node: &mut ClusterNode<S>, io: &mut impl NodeIo, now: u64) -> u64 {
+    pub fn run_turn<S>(
+        &mut self,
+        node: &mut ClusterNode<S>,
+        io: &mut impl NodeIo,
+        now: u64,
+    ) -> u64 {
         self.carry_out(node.end_turn(now), io);
         let (due_ns, effects) = node.apply(now);
         self.carry_out(effects, io);
@@ -74,8 +79,12 @@ impl Interpreter {
         io.flush();
         if let Some(save) = effects.save {
             if let Some(snapshot) = &save.snapshot {
-                let file = effects.install.clone().expect("the file of the save's snapshot");
-                (self.unstored, self.installed_by) = (Some((snapshot.clone(), file)), Some(save.number));
+                let file = effects
+                    .install
+                    .clone()
+                    .expect("the file of the save's snapshot");
+                (self.unstored, self.installed_by) =
+                    (Some((snapshot.clone(), file)), Some(save.number));
             }
             io.save(save, effects.install);
         }
@@ -83,7 +92,10 @@ impl Interpreter {
             self.waiting.push_back((effects.after, effects.after_sync));
         }
         if let Some(compacted) = effects.compacted {
-            (self.unstored, self.installed_by) = (Some((compacted.snapshot.clone(), compacted.file.clone())), None);
+            (self.unstored, self.installed_by) = (
+                Some((compacted.snapshot.clone(), compacted.file.clone())),
+                None,
+            );
             io.store_snapshot(compacted);
         }
         if let Some(index) = effects.make_snapshot {
@@ -105,20 +117,37 @@ impl Interpreter {
         if self.installed_by.take_if(|by| *by <= number).is_some() {
             self.unstored = None;
         }
-        let count = self.waiting.iter().take_while(|(after, _)| *after <= number).count();
-        self.waiting.drain(..count).flat_map(|(_, messages)| messages).for_each(|it| io.send(Outgoing::Raft(it)));
+        let count = self
+            .waiting
+            .iter()
+            .take_while(|(after, _)| *after <= number)
+            .count();
+        self.waiting
+            .drain(..count)
+            .flat_map(|(_, messages)| messages)
+            .for_each(|it| io.send(Outgoing::Raft(it)));
         io.flush();
     }
 
     /// Handle the result of `NodeIo::store_snapshot`. A turn must follow. Until the file is on disk, peers and
     /// backups get the copy in memory.
-    pub fn snapshot_written<S>(&mut self, node: &mut ClusterNode<S>, snapshot: &Snapshot, is_stored: bool, now: u64) {
+    pub fn snapshot_written<S>(
+        &mut self,
+        node: &mut ClusterNode<S>,
+        snapshot: &Snapshot,
+        is_stored: bool,
+        now: u64,
+    ) {
         node.snapshot_written(snapshot, is_stored, now);
-        self.unstored.take_if(|(unstored, _)| is_stored && unstored == snapshot);
+        self.unstored
+            .take_if(|(unstored, _)| is_stored && unstored == snapshot);
     }
 
     /// Return a snapshot's file if it is still in memory.
     pub fn file_of(&self, snapshot: &Snapshot) -> Option<File> {
-        self.unstored.as_ref().filter(|(unstored, _)| unstored == snapshot).map(|(_, file)| file.clone())
+        self.unstored
+            .as_ref()
+            .filter(|(unstored, _)| unstored == snapshot)
+            .map(|(_, file)| file.clone())
     }
 }

@@ -27,7 +27,14 @@ pub struct Noop {
 
 impl Noop {
     pub fn encode(&self) -> Vec<u8> {
-        let Limits { waiters_per_key, waiters, held_keys, max_lease_ms, reattach_grace_ms, .. } = self.limits;
+        let Limits {
+            waiters_per_key,
+            waiters,
+            held_keys,
+            max_lease_ms,
+            reattach_grace_ms,
+            ..
+        } = self.limits;
         let numbers = [
             self.failover_grace_ms,
             waiters_per_key,
@@ -37,15 +44,28 @@ impl Noop {
             reattach_grace_ms,
             self.token_floor,
         ];
-        [&[self.table_version], numbers.map(u64::to_be_bytes).as_flattened()].concat()
+        [
+            &[self.table_version],
+            numbers.map(u64::to_be_bytes).as_flattened(),
+        ]
+        .concat()
     }
 
     pub fn decode(payload: &[u8]) -> Result<Self, String> {
         let noop = Noop::read(Fields(payload)).filter(|_| payload.len() == NOOP_HEAD_BYTES);
-        match noop.ok_or_else(|| format!("a NOOP must have {NOOP_HEAD_BYTES} bytes (got {})", payload.len()))? {
-            Noop { failover_grace_ms: grace_ms, .. } if grace_ms > u32::MAX.into() => {
-                Err(format!("the failover grace must be at most {} ms (got {grace_ms})", u32::MAX))
-            }
+        match noop.ok_or_else(|| {
+            format!(
+                "a NOOP must have {NOOP_HEAD_BYTES} bytes (got {})",
+                payload.len()
+            )
+        })? {
+            Noop {
+                failover_grace_ms: grace_ms,
+                ..
+            } if grace_ms > u32::MAX.into() => Err(format!(
+                "the failover grace must be at most {} ms (got {grace_ms})",
+                u32::MAX
+            )),
             noop => Ok(noop),
         }
     }

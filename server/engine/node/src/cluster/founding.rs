@@ -17,13 +17,32 @@ use crate::storage::store::Opened;
 
 /// Return the snapshot, and its file, that take the place of a new cluster's first entry. No kind of entry can
 /// pause grants, but every release reads a pause from a snapshot.
-pub(super) fn paused_start(configuration: Configuration, table_version: u8, grace_ms: u64) -> (Snapshot, Vec<u8>) {
+pub(super) fn paused_start(
+    configuration: Configuration,
+    table_version: u8,
+    grace_ms: u64,
+) -> (Snapshot, Vec<u8>) {
     let mut replica = Replica::default();
     (replica.index, replica.term) = (1, FOUNDING_TERM);
-    replica.table.begin_term(FOUNDING_TERM, table_version, Limits::default().of_table(), 0, 0, 0);
+    replica.table.begin_term(
+        FOUNDING_TERM,
+        table_version,
+        Limits::default().of_table(),
+        0,
+        0,
+        0,
+    );
     replica.table.grace_until = Some(grace_ms * MS);
     let file = snapshot_file::encode(&replica, &configuration);
-    (Snapshot { index: replica.index, term: replica.term, stamp: replica.stamp, configuration }, file)
+    (
+        Snapshot {
+            index: replica.index,
+            term: replica.term,
+            stamp: replica.stamp,
+            configuration,
+        },
+        file,
+    )
 }
 
 /// Return whether a pause comes from a founding, and not from a restore or recovery. An image has no
@@ -34,12 +53,21 @@ pub fn is_founding_pause(until_ns: u64) -> bool {
 
 /// Return how much longer a stopped node's grants are paused.
 pub fn pause_left_ms(replica: &Replica) -> u64 {
-    replica.table.grace_until.unwrap_or(0).saturating_sub(replica.stamp) / MS
+    replica
+        .table
+        .grace_until
+        .unwrap_or(0)
+        .saturating_sub(replica.stamp)
+        / MS
 }
 
 /// Return the pause after which all tickets that are missing from `replica` have expired.
 pub fn safe_pause_ms(replica: &Replica) -> u64 {
-    replica.table.limits.max_lease_ms().max(pause_left_ms(replica))
+    replica
+        .table
+        .limits
+        .max_lease_ms()
+        .max(pause_left_ms(replica))
 }
 
 /// Pause grants for this long after the next start, in place of any pause that is running.
@@ -67,12 +95,32 @@ pub fn write_start(
     replaces: Option<Succession>,
 ) -> io::Result<()> {
     if let Some(succession) = replaces {
-        let id = |bytes: &[u8]| bytes.try_into().map_err(|_| io::Error::other("a cluster id has a wrong length"));
-        let (old, new) = (id(&opened.store.identity.cluster_id)?, id(&meta.configuration.cluster_id)?);
-        write_replaced(&**opened.store.directory(), &succession.followed_by(old, new))?;
+        let id = |bytes: &[u8]| {
+            bytes
+                .try_into()
+                .map_err(|_| io::Error::other("a cluster id has a wrong length"))
+        };
+        let (old, new) = (
+            id(&opened.store.identity.cluster_id)?,
+            id(&meta.configuration.cluster_id)?,
+        );
+        write_replaced(
+            &**opened.store.directory(),
+            &succession.followed_by(old, new),
+        )?;
     }
     // Start a new Raft term, because this node may already have voted in the previous term.
-    let hard_state = HardState { term: opened.restored.hard_state.term.max(meta.term) + 1, vote: None };
-    let save = Save { number: 1, hard_state: Some(hard_state), snapshot: Some(meta.clone()), entries: Vec::new() };
-    opened.store.write(&[save], Some(&snapshot_file::encode_as(meta, replica)))
+    let hard_state = HardState {
+        term: opened.restored.hard_state.term.max(meta.term) + 1,
+        vote: None,
+    };
+    let save = Save {
+        number: 1,
+        hard_state: Some(hard_state),
+        snapshot: Some(meta.clone()),
+        entries: Vec::new(),
+    };
+    opened
+        .store
+        .write(&[save], Some(&snapshot_file::encode_as(meta, replica)))
 }

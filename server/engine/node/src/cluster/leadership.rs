@@ -1,6 +1,8 @@
 //! Answers the questions that `serving` has about Raft and the cluster. It changes neither.
 
-use ticketing_table::constants_gen::{ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN, SLOT_STANDALONE};
+use ticketing_table::constants_gen::{
+    ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN, SLOT_STANDALONE,
+};
 
 use super::membership::Membership;
 use super::replica::Replica;
@@ -17,8 +19,15 @@ pub struct LeaderInfo<'a> {
     pub address: &'a [u8],
 }
 
-pub const NOBODY: LeaderInfo = LeaderInfo { role: ROLE_UNKNOWN, slot: UNKNOWN_SLOT, address: b"" };
-pub const ALONE: LeaderInfo = LeaderInfo { role: ROLE_STANDALONE, ..NOBODY };
+pub const NOBODY: LeaderInfo = LeaderInfo {
+    role: ROLE_UNKNOWN,
+    slot: UNKNOWN_SLOT,
+    address: b"",
+};
+pub const ALONE: LeaderInfo = LeaderInfo {
+    role: ROLE_STANDALONE,
+    ..NOBODY
+};
 
 pub struct Leadership<'a> {
     pub raft: &'a Raft,
@@ -34,19 +43,32 @@ impl<'a> Leadership<'a> {
 
     /// Return the current term's table version, or None if its first entry has yet to arrive.
     pub fn leaders_version(&self, replica: &Replica) -> Option<u8> {
-        (self.raft.log.last_term() == self.raft.term).then(|| self.versions.of_log(self.raft, replica))
+        (self.raft.log.last_term() == self.raft.term)
+            .then(|| self.versions.of_log(self.raft, replica))
     }
 
     /// Return the leader to name to clients.
     pub fn leader_at(&self, now: u64) -> LeaderInfo<'a> {
         let Leadership { raft, members, .. } = *self;
         // Raft may have seen a later time with a peer's message, and time must not go backwards.
-        let Some(leader) = raft.named_leader(raft.now_ns.max(now)) else { return NOBODY };
-        let Some(slot) = raft.configuration().slot_of(leader) else { return NOBODY };
+        let Some(leader) = raft.named_leader(raft.now_ns.max(now)) else {
+            return NOBODY;
+        };
+        let Some(slot) = raft.configuration().slot_of(leader) else {
+            return NOBODY;
+        };
         let address = members.address_of(slot, leader);
         match members.hello_of(leader) {
-            _ if leader == raft.node_id => LeaderInfo { role: ROLE_LEADER, slot, address },
-            Some(_) => LeaderInfo { role: ROLE_FOLLOWER, slot, address },
+            _ if leader == raft.node_id => LeaderInfo {
+                role: ROLE_LEADER,
+                slot,
+                address,
+            },
+            Some(_) => LeaderInfo {
+                role: ROLE_FOLLOWER,
+                slot,
+                address,
+            },
             // The leader has just disconnected, so it is probably down.
             None => NOBODY,
         }

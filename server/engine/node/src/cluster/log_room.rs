@@ -46,7 +46,15 @@ impl LogRoom {
     /// `file_bytes` is the size of the stored snapshot, or 0 if there is none. `stored_index` ends the log.
     pub fn new(policy: SnapshotPolicy, file_bytes: usize, stored_index: u64) -> Self {
         let limit = limit_for(&policy, file_bytes);
-        LogRoom { position: 0, until_ns: 0, policy, stored_index, group_ends: VecDeque::new(), covered: 0, limit }
+        LogRoom {
+            position: 0,
+            until_ns: 0,
+            policy,
+            stored_index,
+            group_ends: VecDeque::new(),
+            covered: 0,
+            limit,
+        }
     }
 
     /// How many more bytes the log may take.
@@ -66,7 +74,11 @@ impl LogRoom {
             // An earlier process may have written each entry alone.
             self.position += GROUP_BYTES;
         }
-        while self.group_ends.front().is_some_and(|&end| end <= entry.index) {
+        while self
+            .group_ends
+            .front()
+            .is_some_and(|&end| end <= entry.index)
+        {
             self.group_ends.pop_front();
             self.position += GROUP_BYTES;
         }
@@ -76,14 +88,20 @@ impl LogRoom {
     pub fn cover(&mut self, position: u64, file_bytes: usize) {
         (self.covered, self.until_ns) = (position, 0);
         // If the table has shrunk, the entries since the snapshot must not exceed the new limit.
-        self.limit = limit_for(&self.policy, file_bytes).max(self.limit.min(2 * (self.position - position)));
+        self.limit =
+            limit_for(&self.policy, file_bytes).max(self.limit.min(2 * (self.position - position)));
     }
 
     /// Note a write. If the log is slowed, delay the next entries for as long as these take.
     pub fn saved(&mut self, entries: &[Entry], now: u64) {
-        self.group_ends.extend(entries.last().map(|entry| entry.index));
+        self.group_ends
+            .extend(entries.last().map(|entry| entry.index));
         if self.eighths() >= SLOWED {
-            let size = GROUP_BYTES + entries.iter().map(|entry| entry.size() as u64 + RECORD_BYTES).sum::<u64>();
+            let size = GROUP_BYTES
+                + entries
+                    .iter()
+                    .map(|entry| entry.size() as u64 + RECORD_BYTES)
+                    .sum::<u64>();
             let room = self.left().max(self.limit / LEAST_ROOM_PART);
             self.until_ns = self.until_ns.max(now) + size.saturating_mul(LASTS_NS) / room;
         }

@@ -70,23 +70,39 @@ impl Membership {
 
     /// Return the address at which clients reach a member: the one that it advertised, or that in the settings.
     pub fn address_of(&self, slot: u8, node: u64) -> &[u8] {
-        let advertised = self.hello_of(node).map(|hello| &hello.client_address).filter(|it| !it.is_empty());
-        advertised.or(self.settings.addresses.get(usize::from(slot))).map_or(&[], |address| address)
+        let advertised = self
+            .hello_of(node)
+            .map(|hello| &hello.client_address)
+            .filter(|it| !it.is_empty());
+        advertised
+            .or(self.settings.addresses.get(usize::from(slot)))
+            .map_or(&[], |address| address)
     }
 
     /// Return the highest table version that all members and learners are known to support.
     pub(super) fn table_version(&self, raft: &Raft) -> u8 {
-        if raft.other_voters().any(|voter| self.hello_of(voter).is_none()) {
+        if raft
+            .other_voters()
+            .any(|voter| self.hello_of(voter).is_none())
+        {
             // A member that is down may come back with the oldest release.
             return 1;
         }
-        self.hellos.iter().fold(self.settings.table_version, |version, hello| version.min(hello.versions.1))
+        self.hellos
+            .iter()
+            .fold(self.settings.table_version, |version, hello| {
+                version.min(hello.versions.1)
+            })
     }
 
     // Peers
 
     pub(super) fn up(&mut self, raft: &mut Raft, hello: &PeerHello, now: u64) {
-        match self.hellos.iter_mut().find(|known| known.node_id == hello.node_id) {
+        match self
+            .hellos
+            .iter_mut()
+            .find(|known| known.node_id == hello.node_id)
+        {
             Some(known) => known.clone_from(hello),
             None => {
                 raft.reconnected(hello.node_id);
@@ -116,7 +132,9 @@ impl Membership {
 
     /// Let connected nodes join the cluster, now that this node is the leader.
     pub(super) fn elected(&self, raft: &mut Raft, now: u64) {
-        self.hellos.iter().for_each(|hello| let_join(raft, hello, now));
+        self.hellos
+            .iter()
+            .for_each(|hello| let_join(raft, hello, now));
     }
 
     /// Return whether this node was a voter and has been removed from the cluster.
@@ -128,7 +146,8 @@ impl Membership {
             return false;
         }
         // Snapshots don't list former members, so Raft may not know.
-        (self.was_voter && is_settled && !raft.configuration().members.is_empty()) || raft.is_removed()
+        (self.was_voter && is_settled && !raft.configuration().members.is_empty())
+            || raft.is_removed()
     }
 
     // Cluster creation
@@ -147,16 +166,27 @@ impl Membership {
 
     /// Join the cluster that the node in slot 0 has created, if it includes this node and this node is free.
     pub(super) fn found(&mut self, raft: &mut Raft, message: Found, now: u64) {
-        let Ok(founded) = decode_founding(message.entry.payload.bytes()) else { return };
+        let Ok(founded) = decode_founding(message.entry.payload.bytes()) else {
+            return;
+        };
         if self.may_join(&founded) && raft.found(message.entry, now) {
             (self.met, self.founded) = (founded.cluster_id, Some(Founded(None)));
         }
     }
 
     /// Like `found`, for a cluster that begins with a snapshot.
-    pub(super) fn found_with(&mut self, raft: &mut Raft, snapshot: &Snapshot, file: File, now: u64) {
+    pub(super) fn found_with(
+        &mut self,
+        raft: &mut Raft,
+        snapshot: &Snapshot,
+        file: File,
+        now: u64,
+    ) {
         if self.may_join(&snapshot.configuration) && raft.found_with(snapshot.clone(), now) {
-            (self.met, self.founded) = (snapshot.configuration.cluster_id.clone(), Some(Founded(Some(file))));
+            (self.met, self.founded) = (
+                snapshot.configuration.cluster_id.clone(),
+                Some(Founded(Some(file))),
+            );
         }
     }
 
@@ -168,26 +198,46 @@ impl Membership {
         }
         // If the founder is away, any member sends the entry, because empty members can't help to elect a leader.
         if self.settings.slot != FOUNDER {
-            if raft.configuration().holder(FOUNDER).and_then(|founder| self.hello_of(founder)).is_some() {
+            if raft
+                .configuration()
+                .holder(FOUNDER)
+                .and_then(|founder| self.hello_of(founder))
+                .is_some()
+            {
                 return Vec::new();
             }
         } else if raft.is_empty() && self.met.is_empty() {
             self.found_together(raft, now);
         }
         let is_compacted = raft.log.base_index() > 0;
-        let first = raft.snapshot.as_ref().filter(|snapshot| is_compacted && snapshot.index == FOUNDING_INDEX);
+        let first = raft
+            .snapshot
+            .as_ref()
+            .filter(|snapshot| is_compacted && snapshot.index == FOUNDING_INDEX);
         if cluster_id(raft).is_empty() || (is_compacted && first.is_none()) {
             return Vec::new();
         }
         let sender = self.settings.node_id;
-        let due = self.founding_due_ns.iter_mut().filter(|(to, at)| **at <= now && raft.history.voters().contains(to));
+        let due = self
+            .founding_due_ns
+            .iter_mut()
+            .filter(|(to, at)| **at <= now && raft.history.voters().contains(to));
         let messages = due.map(|(&to, due_ns)| {
             *due_ns = now + RESEND_NS;
             let Some(snapshot) = first.cloned() else {
-                return Outgoing::Found(Found { sender, to, entry: raft.log.slice_from(FOUNDING_INDEX)[0].clone() });
+                return Outgoing::Found(Found {
+                    sender,
+                    to,
+                    entry: raft.log.slice_from(FOUNDING_INDEX)[0].clone(),
+                });
             };
             let body = Body::InstallSnapshot(InstallSnapshot { snapshot, round: 0 });
-            Outgoing::Raft(Message { sender, to, term: FOUNDING_TERM, body })
+            Outgoing::Raft(Message {
+                sender,
+                to,
+                term: FOUNDING_TERM,
+                body,
+            })
         });
         messages.collect()
     }
@@ -197,18 +247,35 @@ impl Membership {
         members.extend(self.hellos.iter().map(|hello| (hello.slot, hello.node_id)));
         members.sort_unstable();
         // If some nodes were enough, a mistyped address could result in two clusters.
-        let are_all_new = self.hellos.iter().all(|hello| hello.is_empty && hello.cluster_id.is_empty());
-        if are_all_new && members.iter().map(|member| usize::from(member.0)).eq(0..self.settings.slots()) {
+        let are_all_new = self
+            .hellos
+            .iter()
+            .all(|hello| hello.is_empty && hello.cluster_id.is_empty());
+        if are_all_new
+            && members
+                .iter()
+                .map(|member| usize::from(member.0))
+                .eq(0..self.settings.slots())
+        {
             self.create(raft, members, now);
         }
     }
 
     fn create(&mut self, raft: &mut Raft, members: Vec<Member>, now: u64) {
-        self.met = [(self.entropy)(), (self.entropy)()].map(u64::to_be_bytes).concat();
-        let configuration = Configuration { cluster_id: self.met.clone(), slots: members.len(), members };
+        self.met = [(self.entropy)(), (self.entropy)()]
+            .map(u64::to_be_bytes)
+            .concat();
+        let configuration = Configuration {
+            cluster_id: self.met.clone(),
+            slots: members.len(),
+            members,
+        };
         // Only the founder is sure to see all members. The first leader may not.
         let version = self.table_version(raft);
-        let asked = self.hellos.iter().filter_map(|hello| Some(hello.extras.as_ref()?.restart_grace_ms));
+        let asked = self
+            .hellos
+            .iter()
+            .filter_map(|hello| Some(hello.extras.as_ref()?.restart_grace_ms));
         match asked.fold(self.settings.restart_grace_ms, u64::max) {
             0 => {
                 raft.found(founding_entry(&configuration, version), now);

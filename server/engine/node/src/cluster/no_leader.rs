@@ -6,17 +6,41 @@ use crate::peers::messages::PeerHello;
 
 /// Explain why the node in `slot` has no known leader. `peers` are the connected peers, ordered by slot.
 /// `secrets_differ` names no slot, because a peer says who it is only after it has proved a secret.
-pub fn why(slot: u8, slots: usize, cluster_id: &[u8], peers: &[&PeerHello], secrets_differ: bool) -> String {
-    let missing = if secrets_differ { format!("not connected: {SECRETS_DIFFER}") } else { "unreachable".into() };
-    let those = |is_meant: fn(&PeerHello) -> bool| subject(peers.iter().filter(|it| is_meant(it)).map(|it| it.slot));
-    let away = subject((0..slots as u8).filter(|&other| other != slot && peers.iter().all(|it| it.slot != other)));
+pub fn why(
+    slot: u8,
+    slots: usize,
+    cluster_id: &[u8],
+    peers: &[&PeerHello],
+    secrets_differ: bool,
+) -> String {
+    let missing = if secrets_differ {
+        format!("not connected: {SECRETS_DIFFER}")
+    } else {
+        "unreachable".into()
+    };
+    let those = |is_meant: fn(&PeerHello) -> bool| {
+        subject(peers.iter().filter(|it| is_meant(it)).map(|it| it.slot))
+    };
+    let away = subject(
+        (0..slots as u8).filter(|&other| other != slot && peers.iter().all(|it| it.slot != other)),
+    );
     if !cluster_id.is_empty() {
-        let empty =
-            those(is_new).map(|empty| format!("{empty} empty, and an empty node has no vote until it has joined"));
-        let found = Vec::from_iter(away.map(|away| format!("{away} {missing}")).into_iter().chain(empty));
+        let empty = those(is_new).map(|empty| {
+            format!("{empty} empty, and an empty node has no vote until it has joined")
+        });
+        let found = Vec::from_iter(
+            away.map(|away| format!("{away} {missing}"))
+                .into_iter()
+                .chain(empty),
+        );
         let belongs = format!("this node belongs to cluster {}", hex(cluster_id));
         if 1 + peers.iter().filter(|it| !is_new(it)).count() > slots / 2 {
-            [vec![format!("{belongs}, and no leader has been elected yet")], found].concat().join("; ")
+            [
+                vec![format!("{belongs}, and no leader has been elected yet")],
+                found,
+            ]
+            .concat()
+            .join("; ")
         } else {
             format!("{belongs} and can't reach a majority: {}", found.join("; "))
         }

@@ -31,7 +31,8 @@ use crate::raft::state::Restored;
 use crate::storage::stop_files::StopFile;
 use crate::Entropy;
 
-const FOUNDED: &str = "all nodes were empty, so they have founded a new cluster, which knows no older tickets";
+const FOUNDED: &str =
+    "all nodes were empty, so they have founded a new cluster, which knows no older tickets";
 const TWO: &str = "a node of another cluster answers at a peer's address, and neither cluster gives way, so both may \
     grant the same keys; stop all nodes of one of them";
 const SNAPSHOT_REJECTED: &str = "the snapshot from this peer was rejected";
@@ -93,14 +94,28 @@ impl<S> ClusterNode<S> {
         surroundings: Surroundings,
         now: u64,
     ) -> Result<Self, String> {
-        let Surroundings { limits, secrets, log, jitter, ids, wall_ms } = surroundings;
+        let Surroundings {
+            limits,
+            secrets,
+            log,
+            jitter,
+            ids,
+            wall_ms,
+        } = surroundings;
         let replica = snapshot_file::restore(restored.snapshot.as_ref(), snapshot)?;
         if settings.is_durable_alone && restored.snapshot.is_none() && restored.entries.is_empty() {
             // A power loss in the first write may keep the vote, which would prevent the founding.
             restored = Restored::default();
         }
         let windows = widened(settings.windows);
-        let raft = Raft::new(settings.node_id, restored, jitter, now, settings.timing, windows)?;
+        let raft = Raft::new(
+            settings.node_id,
+            restored,
+            jitter,
+            now,
+            settings.timing,
+            windows,
+        )?;
         replica.check_start(&raft)?;
         let mut node = ClusterNode {
             members: Membership::new(settings.clone(), &raft, ids),
@@ -110,7 +125,11 @@ impl<S> ClusterNode<S> {
             callers: Callers::default(),
             proposals: Proposals::default(),
             backlog: Backlog::new(raft.log.last_index()),
-            snapshots: Snapshots::new(&settings, snapshot.map_or(0, <[u8]>::len), raft.log.last_index()),
+            snapshots: Snapshots::new(
+                &settings,
+                snapshot.map_or(0, <[u8]>::len),
+                raft.log.last_index(),
+            ),
             serving: Dispatcher::of_node(&settings, replica, limits, secrets, log),
             settings,
             raft,
@@ -145,7 +164,10 @@ impl<S> ClusterNode<S> {
     /// Handle a message from an authenticated peer in the same cluster.
     pub fn step(&mut self, message: &Message, now: u64) {
         self.raft.step(message, now);
-        if self.raft.is_reverted && matches!(message.body, Body::Reverted) && message.term == COPIED_TERM {
+        if self.raft.is_reverted
+            && matches!(message.body, Body::Reverted)
+            && message.term == COPIED_TERM
+        {
             self.stop = Some(StopFile::Copied.into());
         }
     }
@@ -162,7 +184,8 @@ impl<S> ClusterNode<S> {
 
     /// Return whether this node needs an offered snapshot, and has disk space for it.
     pub fn needs_snapshot(&self, message: &Message) -> bool {
-        !self.raft.is_full && matches!(&message.body, Body::InstallSnapshot(it) if it.snapshot.index > self.raft.commit)
+        !self.raft.is_full
+            && matches!(&message.body, Body::InstallSnapshot(it) if it.snapshot.index > self.raft.commit)
     }
 
     /// Handle an `InstallSnapshot` whose file has been fully received.
@@ -171,8 +194,16 @@ impl<S> ClusterNode<S> {
     }
 
     /// Like `step_snapshot`. `read` is the result of `snapshot_file::read`, if another thread has called that.
-    pub fn step_read_snapshot(&mut self, message: &Message, file: File, read: Option<ReadSnapshot>, now: u64) {
-        let Body::InstallSnapshot(offer) = &message.body else { return };
+    pub fn step_read_snapshot(
+        &mut self,
+        message: &Message,
+        file: File,
+        read: Option<ReadSnapshot>,
+        now: u64,
+    ) {
+        let Body::InstallSnapshot(offer) = &message.body else {
+            return;
+        };
         if self.raft.is_full {
             self.refused_while_full.insert(message.sender);
         }
@@ -182,7 +213,10 @@ impl<S> ClusterNode<S> {
             }
             return;
         }
-        let replica = match read_offered(&offer.snapshot, read.unwrap_or_else(|| snapshot_file::read(&file))) {
+        let replica = match read_offered(
+            &offer.snapshot,
+            read.unwrap_or_else(|| snapshot_file::read(&file)),
+        ) {
             Ok(replica) => replica,
             Err(problem) => {
                 self.event(Level::Warning, "snapshot_refused", &problem, Vec::new());
@@ -191,7 +225,8 @@ impl<S> ClusterNode<S> {
             }
         };
         if message.term == FOUNDING_TERM {
-            self.members.found_with(&mut self.raft, &offer.snapshot, file, now);
+            self.members
+                .found_with(&mut self.raft, &offer.snapshot, file, now);
             return self.see_founding();
         }
         let applied = self.raft.applied;
@@ -222,7 +257,10 @@ impl<S> ClusterNode<S> {
         if let Some(stop) = must_stop(&own, hello) {
             self.stop.get_or_insert(stop);
         } else if must_stop(hello, &own).is_none() {
-            let fields = vec![("slot", Value::plain(hello.slot)), ("cluster", Value::text(&hex(&hello.cluster_id)))];
+            let fields = vec![
+                ("slot", Value::plain(hello.slot)),
+                ("cluster", Value::text(&hex(&hello.cluster_id))),
+            ];
             self.event(Level::Error, "two_clusters", TWO, fields);
         }
     }
@@ -264,7 +302,8 @@ impl<S> ClusterNode<S> {
 
     /// Return why a follower isn't applying what its leader commits.
     pub fn why_behind(&self) -> Option<&str> {
-        self.readiness.why_behind(&self.raft, &self.serving.mode.full_cause)
+        self.readiness
+            .why_behind(&self.raft, &self.serving.mode.full_cause)
     }
 
     pub fn is_making_snapshot(&self) -> bool {
@@ -273,7 +312,10 @@ impl<S> ClusterNode<S> {
 
     /// The table version of the log, and the highest one that this node supports.
     pub fn table_versions(&self) -> (u8, u8) {
-        (self.versions.of_log(&self.raft, self.replica()), self.settings.table_version)
+        (
+            self.versions.of_log(&self.raft, self.replica()),
+            self.settings.table_version,
+        )
     }
 
     /// The number of queued requests, plus the number of proposed entries not yet applied.
@@ -292,8 +334,16 @@ impl<S> ClusterNode<S> {
 
     /// Return what this node tells a peer about itself.
     pub fn hello(&self) -> PeerHello {
-        let NodeSettings { node_id, slot, restart_grace_ms, .. } = self.settings;
-        let (succession, is_alone) = (self.successor.succession.clone(), Some(self.raft.is_alone()));
+        let NodeSettings {
+            node_id,
+            slot,
+            restart_grace_ms,
+            ..
+        } = self.settings;
+        let (succession, is_alone) = (
+            self.successor.succession.clone(),
+            Some(self.raft.is_alone()),
+        );
         PeerHello {
             node_id,
             slot,
@@ -301,19 +351,35 @@ impl<S> ClusterNode<S> {
             is_empty: self.raft.is_empty(),
             client_address: self.settings.addresses[usize::from(slot)].clone(),
             versions: self.table_versions(),
-            extras: Some(CardExtras { restart_grace_ms, succession, is_alone }),
+            extras: Some(CardExtras {
+                restart_grace_ms,
+                succession,
+                is_alone,
+            }),
         }
     }
 
     /// Begin with the new cluster's state, if this node has just become a member of one.
     fn see_founding(&mut self) {
-        let Some(Founded(file)) = self.members.founded.take() else { return };
+        let Some(Founded(file)) = self.members.founded.take() else {
+            return;
+        };
         if let Some(file) = file {
-            self.install(snapshot_file::read(&file).expect("a snapshot that was checked").1, file);
+            self.install(
+                snapshot_file::read(&file)
+                    .expect("a snapshot that was checked")
+                    .1,
+                file,
+            );
         }
         if !self.settings.is_durable_alone {
             let pause = Value::seconds(self.replica().table.grace_until.unwrap_or(0));
-            self.event(Level::Warning, "cluster_founded", FOUNDED, vec![("pause_s", pause)]);
+            self.event(
+                Level::Warning,
+                "cluster_founded",
+                FOUNDED,
+                vec![("pause_s", pause)],
+            );
         }
     }
 
@@ -326,11 +392,15 @@ impl<S> ClusterNode<S> {
     }
 
     fn event(&mut self, level: Level, name: &'static str, text: &str, fields: Fields) {
-        self.serving.log.limited(self.raft.now_ns, level, name, text, || fields);
+        self.serving
+            .log
+            .limited(self.raft.now_ns, level, name, text, || fields);
     }
 }
 
 fn read_offered(announced: &Snapshot, read: ReadSnapshot) -> Result<Replica, String> {
     let (meta, replica) = read?;
-    (meta == *announced).then_some(replica).ok_or_else(|| "it is not the snapshot that the leader announced".into())
+    (meta == *announced)
+        .then_some(replica)
+        .ok_or_else(|| "it is not the snapshot that the leader announced".into())
 }

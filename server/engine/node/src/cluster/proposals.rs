@@ -24,7 +24,10 @@ const GATHER_NS: u64 = 4_000_000;
 
 /// Return Raft's windows with room for `SINGLES_MAX` entries.
 pub fn widened(windows: Windows) -> Windows {
-    Windows { unsynced_entries: windows.unsynced_entries.max(SINGLES_MAX as u64), ..windows }
+    Windows {
+        unsynced_entries: windows.unsynced_entries.max(SINGLES_MAX as u64),
+        ..windows
+    }
 }
 
 /// An entry that this node has proposed but not yet applied.
@@ -69,7 +72,15 @@ impl Proposals {
     /// In light traffic, each request gets its own entry at once, so that it is waiting at every disk when the
     /// next sync begins. Otherwise, one entry takes all requests that have arrived during a sync.
     fn is_traffic_light(&self) -> bool {
-        let is_single = |last: &Proposed| matches!(last.runs[..], [] | [TurnRun { requests: 0 | 1, .. }]);
+        let is_single = |last: &Proposed| {
+            matches!(
+                last.runs[..],
+                [] | [TurnRun {
+                    requests: 0 | 1,
+                    ..
+                }]
+            )
+        };
         self.in_flight.len() < SINGLES_MAX && self.in_flight.back().is_none_or(is_single)
     }
 
@@ -82,11 +93,23 @@ impl Proposals {
     }
 
     /// Propose the queued requests until Raft stops accepting entries.
-    pub fn propose(&mut self, raft: &mut Raft, callers: &Callers, queue: &mut TurnQueue, table: &Table, now: u64) {
+    pub fn propose(
+        &mut self,
+        raft: &mut Raft,
+        callers: &Callers,
+        queue: &mut TurnQueue,
+        table: &Table,
+        now: u64,
+    ) {
         while self.is_due(raft, callers, queue) {
             let (runs, work) = queue.take(table);
             let has_deadlines = table.wake_at() <= raft.cluster_time(now);
-            self.put(raft, runs, work + WORK_PER_TURN * usize::from(has_deadlines), now);
+            self.put(
+                raft,
+                runs,
+                work + WORK_PER_TURN * usize::from(has_deadlines),
+                now,
+            );
         }
     }
 
@@ -111,20 +134,29 @@ impl Proposals {
     /// Return and forget the entry at `index`, or return None if another node proposed it.
     pub fn take(&mut self, raft: &Raft, index: u64) -> Option<Proposed> {
         self.applied_ns = raft.now_ns;
-        let proposed = (self.in_flight.front()?.index == index).then(|| self.in_flight.pop_front())??;
+        let proposed =
+            (self.in_flight.front()?.index == index).then(|| self.in_flight.pop_front())??;
         self.work -= proposed.work;
         Some(proposed)
     }
 
     /// Return and forget the runs of the entries that are not on this node's disk.
     pub fn take_unsynced(&mut self, raft: &Raft) -> Vec<TurnRun> {
-        let unsynced = self.in_flight.split_off(self.in_flight.partition_point(|it| it.index <= raft.stable_index()));
+        let unsynced = self.in_flight.split_off(
+            self.in_flight
+                .partition_point(|it| it.index <= raft.stable_index()),
+        );
         self.work -= unsynced.iter().map(|proposed| proposed.work).sum::<usize>();
-        unsynced.into_iter().flat_map(|proposed| proposed.runs).collect()
+        unsynced
+            .into_iter()
+            .flat_map(|proposed| proposed.runs)
+            .collect()
     }
 
     fn put(&mut self, raft: &mut Raft, runs: Vec<TurnRun>, work: usize, now: u64) {
-        let index = raft.propose(encode(&runs), now, BATCH).expect("a Raft core that is ready for an entry");
+        let index = raft
+            .propose(encode(&runs), now, BATCH)
+            .expect("a Raft core that is ready for an entry");
         self.in_flight.push_back(Proposed { runs, index, work });
         self.work += work;
     }
@@ -149,8 +181,20 @@ mod tests {
 
     fn idle_leader() -> Raft {
         let windows = widened(Windows::default());
-        let mut raft = Raft::new(1, Default::default(), Box::new(|| 0), 0, Default::default(), windows).unwrap();
-        let alone = Configuration { cluster_id: vec![1; 16], members: vec![(0, 1)], slots: 1 };
+        let mut raft = Raft::new(
+            1,
+            Default::default(),
+            Box::new(|| 0),
+            0,
+            Default::default(),
+            windows,
+        )
+        .unwrap();
+        let alone = Configuration {
+            cluster_id: vec![1; 16],
+            members: vec![(0, 1)],
+            slots: 1,
+        };
         assert!(raft.found(founding_entry(&alone, 1), 0));
         for _ in 0..2 {
             raft.tick(0);
@@ -162,17 +206,38 @@ mod tests {
     }
 
     /// Queue requests from separate clients, and return how many still wait after the turn.
-    fn turn(raft: &mut Raft, proposals: &mut Proposals, queue: &mut TurnQueue, clients: u64) -> usize {
+    fn turn(
+        raft: &mut Raft,
+        proposals: &mut Proposals,
+        queue: &mut TurnQueue,
+        clients: u64,
+    ) -> usize {
         for client in 0..clients {
-            queue.add(TurnRun { number: client, client, kind: FRAMES, body: Vec::new(), requests: 1 });
+            queue.add(TurnRun {
+                number: client,
+                client,
+                kind: FRAMES,
+                body: Vec::new(),
+                requests: 1,
+            });
         }
-        proposals.propose(raft, &Callers::default(), queue, &Table::new(0, Limits::default().of_table()), 0);
+        proposals.propose(
+            raft,
+            &Callers::default(),
+            queue,
+            &Table::new(0, Limits::default().of_table()),
+            0,
+        );
         queue.requests
     }
 
     #[test]
     fn single_requests_do_not_wait_for_a_sync_until_many_are_in_flight() {
-        let (mut raft, mut proposals, mut queue) = (idle_leader(), Proposals::default(), TurnQueue::new(WORK_MAX));
+        let (mut raft, mut proposals, mut queue) = (
+            idle_leader(),
+            Proposals::default(),
+            TurnQueue::new(WORK_MAX),
+        );
         for _ in 0..SINGLES_MAX {
             assert_eq!(turn(&mut raft, &mut proposals, &mut queue, 1), 0);
         }
@@ -181,10 +246,20 @@ mod tests {
 
     #[test]
     fn in_heavier_traffic_one_entry_takes_all_requests_that_arrived_during_a_sync() {
-        let (mut raft, mut proposals, mut queue) = (idle_leader(), Proposals::default(), TurnQueue::new(WORK_MAX));
+        let (mut raft, mut proposals, mut queue) = (
+            idle_leader(),
+            Proposals::default(),
+            TurnQueue::new(WORK_MAX),
+        );
         let waiting = [2, 1, 1].map(|clients| turn(&mut raft, &mut proposals, &mut queue, clients));
         assert_eq!(waiting, [0, 1, 2]);
         sync(&mut raft);
-        assert_eq!((turn(&mut raft, &mut proposals, &mut queue, 0), proposals.count()), (0, 2));
+        assert_eq!(
+            (
+                turn(&mut raft, &mut proposals, &mut queue, 0),
+                proposals.count()
+            ),
+            (0, 2)
+        );
     }
 }

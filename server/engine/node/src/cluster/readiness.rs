@@ -17,7 +17,8 @@ impl Readiness {
     pub(super) fn update(&mut self, raft: &Raft, applied: u64) {
         if !self.has_been_current && raft.log.term(applied) == Some(raft.term) {
             // The snapshot with which a follower has started may be of the current term too.
-            self.has_been_current = raft.is_leader() || raft.leader_commit.is_some_and(|commit| applied >= commit);
+            self.has_been_current =
+                raft.is_leader() || raft.leader_commit.is_some_and(|commit| applied >= commit);
         }
         self.caught_up_at = match (raft.leader_commit, self.caught_up_at) {
             _ if raft.is_leader() => Some(0),
@@ -28,7 +29,8 @@ impl Readiness {
             (Some(commit), None) => {
                 // A leader doesn't know the commit index until it has committed an entry of its own term.
                 let is_level = applied >= commit && raft.log.term(applied) == Some(raft.term);
-                (is_level && raft.history.at(applied).slot_of(raft.node_id).is_some()).then_some(applied)
+                (is_level && raft.history.at(applied).slot_of(raft.node_id).is_some())
+                    .then_some(applied)
             }
         };
     }
@@ -54,7 +56,9 @@ impl Readiness {
                 raft.timing.replace_ns as f64 / 1e9
             ));
         }
-        let is_behind = self.caught_up_at.is_none_or(|index| raft.stable_index() < index);
+        let is_behind = self
+            .caught_up_at
+            .is_none_or(|index| raft.stable_index() < index);
         is_behind.then(|| "this node is catching up with the leader".into())
     }
 }

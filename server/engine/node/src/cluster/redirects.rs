@@ -48,18 +48,37 @@ impl Redirects {
     /// mark its `host`, unless that is empty.
     pub(super) fn add(&mut self, client: u64, hello_number: u32, now: u64, host: &str) -> bool {
         self.new_clients += u64::from(hello_number == 1);
-        self.visits.drain(..self.visits.partition_point(|visits| visits.last_ns + GAP_NS < now));
-        let known = self.visits.iter().position(|visits| visits.client == client);
-        let mut own = Visits { client, first_ns: now, last_ns: now, returns: 0, slow_returns: 0 };
+        self.visits.drain(
+            ..self
+                .visits
+                .partition_point(|visits| visits.last_ns + GAP_NS < now),
+        );
+        let known = self
+            .visits
+            .iter()
+            .position(|visits| visits.client == client);
+        let mut own = Visits {
+            client,
+            first_ns: now,
+            last_ns: now,
+            returns: 0,
+            slow_returns: 0,
+        };
         if let Some(old) = known.and_then(|place| self.visits.remove(place)) {
             let slow_returns = old.slow_returns + u64::from(now >= old.last_ns + SLOW_RETURN_NS);
-            own = Visits { last_ns: now, returns: old.returns + 1, slow_returns, ..old };
+            own = Visits {
+                last_ns: now,
+                returns: old.returns + 1,
+                slow_returns,
+                ..old
+            };
         }
         let is_stuck = own.returns >= STUCK_RETURNS
             || own.slow_returns >= STUCK_SLOW_RETURNS
             || self.relaying.was_stuck(host, client, now);
         let is_marked_again = is_stuck && !host.is_empty() && self.relaying.mark(host, client, now);
-        let is_due = (is_marked_again || now >= own.first_ns + RETURNING_NS) && now >= self.next_warning_ns;
+        let is_due =
+            (is_marked_again || now >= own.first_ns + RETURNING_NS) && now >= self.next_warning_ns;
         if self.visits.len() < CLIENTS_MAX {
             self.visits.push_back(own);
         }
@@ -71,8 +90,14 @@ impl Redirects {
 
     /// Return the number of clients that keep coming back, relayed or not, up to `REPORTED_MAX`.
     pub fn returning(&self, now: u64) -> usize {
-        let is_returning = |it: &&Visits| it.last_ns >= it.first_ns + RETURNING_NS && now <= it.last_ns + GAP_NS;
-        self.visits.iter().filter(is_returning).count().max(self.relaying.cut_off(now)).min(REPORTED_MAX)
+        let is_returning =
+            |it: &&Visits| it.last_ns >= it.first_ns + RETURNING_NS && now <= it.last_ns + GAP_NS;
+        self.visits
+            .iter()
+            .filter(is_returning)
+            .count()
+            .max(self.relaying.cut_off(now))
+            .min(REPORTED_MAX)
     }
 
     pub(super) fn forget_visits(&mut self) {

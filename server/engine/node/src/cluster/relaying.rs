@@ -72,15 +72,23 @@ pub struct Relaying {
 impl Relaying {
     /// Record who leads. Another leader may be within everybody's reach, so it ends all marks.
     pub(super) fn see_leader(&mut self, slot: u8, term: u64, now: u64) {
-        if self.leader.replace((slot, term)).is_some_and(|old| old != (slot, term)) {
+        if self
+            .leader
+            .replace((slot, term))
+            .is_some_and(|old| old != (slot, term))
+        {
             (self.settled_ns, self.dials_paid_ns) = (now + SETTLING_NS, 0);
-            self.hosts.values_mut().for_each(|host| (host.marks, host.marked_until_ns) = (0, 0));
+            self.hosts
+                .values_mut()
+                .for_each(|host| (host.marks, host.marked_until_ns) = (0, 0));
         }
     }
 
     /// Return whether this client caused its host's last mark. Its next visit renews it.
     pub(super) fn was_stuck(&self, name: &str, client: u64, now: u64) -> bool {
-        self.hosts.get(name).is_some_and(|host| host.marks > 0 && host.witness == client && now < host.known_until_ns)
+        self.hosts.get(name).is_some_and(|host| {
+            host.marks > 0 && host.witness == client && now < host.known_until_ns
+        })
     }
 
     /// Record that a client on this host can't reach the leader. Return true if this begins a new mark after an
@@ -88,9 +96,11 @@ impl Relaying {
     pub(super) fn mark(&mut self, name: &str, client: u64, now: u64) -> bool {
         if now >= self.pruned_ns + SECOND {
             self.pruned_ns = now;
-            self.hosts.retain(|_, host| host.relays > 0 || now < host.known_until_ns);
+            self.hosts
+                .retain(|_, host| host.relays > 0 || now < host.known_until_ns);
         }
-        let takes_new = now >= self.settled_ns && (self.hosts.len() as u64) < IDLE_HOSTS_MAX + self.relays;
+        let takes_new =
+            now >= self.settled_ns && (self.hosts.len() as u64) < IDLE_HOSTS_MAX + self.relays;
         if !takes_new && !self.hosts.contains_key(name) {
             return false;
         }
@@ -107,8 +117,18 @@ impl Relaying {
     /// Return how long to relay a new connection, or None to greet it. Unless the result is None, `end` must
     /// follow. `clients` is the number of this node's own clients, and `limit` is `--max-connections`.
     /// `opening` is the number of relays that wait for the leader's greeting.
-    pub fn begin(&mut self, name: &str, clients: u64, limit: u64, now: u64, opening: usize) -> Option<u64> {
-        let host = self.hosts.get_mut(name).filter(|host| now < host.marked_until_ns)?;
+    pub fn begin(
+        &mut self,
+        name: &str,
+        clients: u64,
+        limit: u64,
+        now: u64,
+        opening: usize,
+    ) -> Option<u64> {
+        let host = self
+            .hosts
+            .get_mut(name)
+            .filter(|host| now < host.marked_until_ns)?;
         let relays = self.relays + 1;
         if CONNECTIONS_PER_RELAY * relays > limit
             || clients + SOCKETS_PER_RELAY * relays > limit
@@ -129,7 +149,10 @@ impl Relaying {
 
     /// Record that a relay has ended, or couldn't be opened.
     pub fn end(&mut self, name: &str, now: u64) {
-        let host = self.hosts.get_mut(name).expect("a host with a relay is remembered");
+        let host = self
+            .hosts
+            .get_mut(name)
+            .expect("a host with a relay is remembered");
         self.relays -= 1;
         host.relays -= 1;
         host.returns_until_ns = now.max(host.marked_until_ns) + RETURN_NS;
@@ -139,7 +162,9 @@ impl Relaying {
     /// Return the number of relayed clients whose hosts have been marked more than once.
     pub(super) fn cut_off(&self, now: u64) -> usize {
         let certain = self.hosts.values().filter(|host| host.marks > 1);
-        certain.map(|host| host.relays.max((now < host.returns_until_ns).into())).sum()
+        certain
+            .map(|host| host.relays.max((now < host.returns_until_ns).into()))
+            .sum()
     }
 }
 
@@ -162,13 +187,17 @@ mod tests {
     #[test]
     fn only_a_client_that_is_stuck_marks_its_host() {
         assert!(is_marked_after([0, 1000, 2000]) && is_marked_after((0..14).map(|n| 50 * n)));
-        assert!(!is_marked_after([0, 3000, 3050, 3100]) && !is_marked_after((0..13).map(|n| 50 * n)));
+        assert!(
+            !is_marked_after([0, 3000, 3050, 3100]) && !is_marked_after((0..13).map(|n| 50 * n))
+        );
         assert!(!is_marked_after([0, 9000, 18_000]));
     }
 
     #[test]
     fn one_visit_of_the_same_client_renews_a_mark() {
-        assert!(is_marked_after([0, 1000, 2000, 20_000]) && !is_marked_after([0, 1000, 2000, 77_000]));
+        assert!(
+            is_marked_after([0, 1000, 2000, 20_000]) && !is_marked_after([0, 1000, 2000, 77_000])
+        );
         let mut rules = Relaying::default();
         rules.see_leader(0, 1, 0);
         rules.mark("a", 7, 0);
@@ -182,10 +211,16 @@ mod tests {
         let (mut rules, mut now) = (Relaying::default(), 0);
         for (number, lifetime_s) in [15, 60, 300, 300].into_iter().enumerate() {
             assert_eq!(rules.mark("a", 7, now), number > 0);
-            assert_eq!(rules.begin("a", 0, LIMIT, now, 0), Some(lifetime_s * SECOND));
+            assert_eq!(
+                rules.begin("a", 0, LIMIT, now, 0),
+                Some(lifetime_s * SECOND)
+            );
             now += lifetime_s * SECOND;
             rules.end("a", now);
-            assert_eq!((rules.begin("a", 0, LIMIT, now, 0), rules.cut_off(now)), (None, usize::from(number > 0)));
+            assert_eq!(
+                (rules.begin("a", 0, LIMIT, now, 0), rules.cut_off(now)),
+                (None, usize::from(number > 0))
+            );
         }
         assert_eq!(rules.cut_off(now + RETURN_NS), 0);
         assert!(!rules.mark("a", 7, now + MEMORY_NS));
@@ -194,14 +229,19 @@ mod tests {
     #[test]
     fn after_a_failover_only_known_hosts_are_marked_at_once() {
         let mut rules = Relaying::default();
-        let relays = |rules: &mut Relaying, now| ["a", "b"].map(|host| rules.begin(host, 0, LIMIT, now, 0).is_some());
+        let relays = |rules: &mut Relaying, now| {
+            ["a", "b"].map(|host| rules.begin(host, 0, LIMIT, now, 0).is_some())
+        };
         rules.see_leader(0, 1, 0);
         rules.mark("a", 7, 0);
         rules.see_leader(0, 1, 0);
         assert_eq!(relays(&mut rules, 0), [true, false]);
         rules.see_leader(1, 2, 0);
         assert_eq!(relays(&mut rules, 0), [false, false]);
-        for (now, expected) in [(SETTLING_NS - 1, [true, false]), (SETTLING_NS, [true, true])] {
+        for (now, expected) in [
+            (SETTLING_NS - 1, [true, false]),
+            (SETTLING_NS, [true, true]),
+        ] {
             assert!(!rules.mark("a", 7, now) && !rules.mark("b", 7, now));
             assert_eq!(relays(&mut rules, now), expected);
         }
@@ -215,8 +255,21 @@ mod tests {
             failed.then(|| rules.dial_failed(0));
             std::iter::from_fn(|| rules.begin("a", clients, limit, now, 0)).count()
         };
-        assert_eq!([opened(0, 30, false, 0), opened(24, 30, false, 0), opened(0, LIMIT, false, 0)], [10, 3, 256]);
-        assert_eq!([opened(0, LIMIT, true, 500 * MS), opened(0, LIMIT, true, 600 * MS)], [0, 100]);
+        assert_eq!(
+            [
+                opened(0, 30, false, 0),
+                opened(24, 30, false, 0),
+                opened(0, LIMIT, false, 0)
+            ],
+            [10, 3, 256]
+        );
+        assert_eq!(
+            [
+                opened(0, LIMIT, true, 500 * MS),
+                opened(0, LIMIT, true, 600 * MS)
+            ],
+            [0, 100]
+        );
     }
 
     #[test]
@@ -224,7 +277,8 @@ mod tests {
         let mut redirects = Redirects::default();
         (0..4000).for_each(|client| _ = redirects.add(client, 2, 0, ""));
         (1..3).for_each(|second| _ = redirects.add(3999, 2, second * SECOND, "a"));
-        let lifetimes = [64, 63].map(|opening| redirects.relaying.begin("a", 0, LIMIT, 2 * SECOND, opening));
+        let lifetimes =
+            [64, 63].map(|opening| redirects.relaying.begin("a", 0, LIMIT, 2 * SECOND, opening));
         assert_eq!(lifetimes, [None, Some(15 * SECOND)]);
     }
 }

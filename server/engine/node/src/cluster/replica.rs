@@ -40,7 +40,14 @@ pub struct Replica {
 impl Default for Replica {
     fn default() -> Self {
         let table = Table::new(0, Limits::default().of_table());
-        Replica { table, index: 0, term: 0, stamp: 0, checksum: Checksum::default(), batch: Batch::default() }
+        Replica {
+            table,
+            index: 0,
+            term: 0,
+            stamp: 0,
+            checksum: Checksum::default(),
+            batch: Batch::default(),
+        }
     }
 }
 
@@ -48,12 +55,16 @@ impl Replica {
     /// Apply the next entry, whose payload must be in memory. The replies, refusals and events stay in the
     /// table until `forget_results` is called. An error leaves the replica unchanged.
     pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
-        let Entry { index, term, stamp, .. } = *entry;
+        let Entry {
+            index, term, stamp, ..
+        } = *entry;
         if self.index.checked_add(1) != Some(index) {
             return Err(format!("entry {index} doesn't follow {}", self.index));
         }
         if stamp >= STAMP_END {
-            return Err(format!("the time of entry {index} must be less than {STAMP_END} ns (got {stamp})"));
+            return Err(format!(
+                "the time of entry {index} must be less than {STAMP_END} ns (got {stamp})"
+            ));
         }
         match entry.kind {
             BATCH => self.apply_batch(entry)?,
@@ -67,23 +78,38 @@ impl Replica {
     fn apply_batch(&mut self, entry: &Entry) -> Result<(), String> {
         let Replica { table, batch, .. } = self;
         let is_known = |number| table.connections.contains_key(&number);
-        batch.read(entry.payload.bytes(), table.version >= SHARING_VERSION, is_known)?;
+        batch.read(
+            entry.payload.bytes(),
+            table.version >= SHARING_VERSION,
+            is_known,
+        )?;
         table.apply(batch, entry.term, entry.stamp);
-        let mut sum = blake2b_simd::Params::new().hash_length(CHECKSUM_BYTES).to_state();
-        sum.update(&self.checksum).update(&entry.index.to_be_bytes());
+        let mut sum = blake2b_simd::Params::new()
+            .hash_length(CHECKSUM_BYTES)
+            .to_state();
+        sum.update(&self.checksum)
+            .update(&entry.index.to_be_bytes());
         table.effects(|part| _ = sum.update(part));
         self.checksum.copy_from_slice(sum.finalize().as_bytes());
         Ok(())
     }
 
     fn begin_term(&mut self, entry: &Entry) -> Result<(), String> {
-        let Noop { table_version, failover_grace_ms, limits, token_floor } = Noop::decode(entry.payload.bytes())?;
+        let Noop {
+            table_version,
+            failover_grace_ms,
+            limits,
+            token_floor,
+        } = Noop::decode(entry.payload.bytes())?;
         if table_version > TABLE_VERSION {
             let index = entry.index;
             return Err(format!("entry {index} needs table version {table_version}, this server has {TABLE_VERSION}"));
         }
         if entry.term <= self.table.term {
-            return Err(format!("term {} after term {}", entry.term, self.table.term));
+            return Err(format!(
+                "term {} after term {}",
+                entry.term, self.table.term
+            ));
         }
         self.table.begin_term(
             entry.term,
@@ -100,7 +126,9 @@ impl Replica {
     pub fn check_start(&self, raft: &Raft) -> Result<(), String> {
         let (term, last_term) = (raft.term, raft.log.last_term());
         if last_term > term {
-            return Err(format!("the log reaches term {last_term}, but the node is in term {term}"));
+            return Err(format!(
+                "the log reaches term {last_term}, but the node is in term {term}"
+            ));
         }
         let counters = [
             ("term", term, COUNT_END),
@@ -109,7 +137,9 @@ impl Replica {
             ("last token", self.table.last_token, TOKEN_END),
         ];
         match counters.into_iter().find(|(_, count, end)| count >= end) {
-            Some((name, count, end)) => Err(format!("the {name} must be less than {end} (got {count})")),
+            Some((name, count, end)) => {
+                Err(format!("the {name} must be less than {end} (got {count})"))
+            }
             None => Ok(()),
         }
     }
@@ -138,7 +168,13 @@ impl Replica {
     }
 
     fn head(&self) -> Vec<u8> {
-        [[self.index, self.term, self.stamp].map(u64::to_be_bytes).as_flattened(), &self.checksum].concat()
+        [
+            [self.index, self.term, self.stamp]
+                .map(u64::to_be_bytes)
+                .as_flattened(),
+            &self.checksum,
+        ]
+        .concat()
     }
 
     /// Serialise the whole state. Replicas in the same state produce identical bytes.
@@ -157,16 +193,41 @@ impl Replica {
     pub fn load(dumped: &[u8]) -> Result<Self, String> {
         let mut fields = Fields(dumped);
         let mut head = || Some((fields.u64()?, fields.u64()?, fields.u64()?, fields.array()?));
-        let too_short = || format!("an image must have at least {REPLICA_HEAD_BYTES} bytes (got {})", dumped.len());
+        let too_short = || {
+            format!(
+                "an image must have at least {REPLICA_HEAD_BYTES} bytes (got {})",
+                dumped.len()
+            )
+        };
         let (index, term, stamp, checksum) = head().ok_or_else(too_short)?;
-        Ok(Replica { table: image::load(fields.0)?, index, term, stamp, checksum, batch: Batch::default() })
+        Ok(Replica {
+            table: image::load(fields.0)?,
+            index,
+            term,
+            stamp,
+            checksum,
+            batch: Batch::default(),
+        })
     }
 }
 
 #[test]
 fn the_token_floor_of_a_faulty_clock_is_ignored() {
-    let noop = Noop { table_version: 1, failover_grace_ms: 0, limits: Limits::default(), token_floor: u64::MAX };
+    let noop = Noop {
+        table_version: 1,
+        failover_grace_ms: 0,
+        limits: Limits::default(),
+        token_floor: u64::MAX,
+    };
     let mut replica = Replica::default();
-    replica.apply(&Entry { index: 1, term: 1, kind: NOOP, stamp: 0, payload: noop.encode().into() }).unwrap();
+    replica
+        .apply(&Entry {
+            index: 1,
+            term: 1,
+            kind: NOOP,
+            stamp: 0,
+            payload: noop.encode().into(),
+        })
+        .unwrap();
     assert_eq!(replica.table.last_token, 0);
 }

@@ -20,7 +20,9 @@ use super::relaying::{host_of, SOCKETS_PER_RELAY};
 use super::replica::Replica;
 use super::turn_queue::{TurnQueue, TurnRun};
 use super::values::NodeSettings;
-use crate::dispatcher::{Connection, Dispatcher, LastFrame, Limits, Mode, Secret, Totals, PART_BYTES};
+use crate::dispatcher::{
+    Connection, Dispatcher, LastFrame, Limits, Mode, Secret, Totals, PART_BYTES,
+};
 use crate::fields::hex;
 use crate::frames::{self, Authority, Refusal};
 use crate::logger::{Level, Logger, Value};
@@ -88,7 +90,8 @@ impl Serving {
 
     /// Report the events of the entries that are applied from now on. Only the first call has an effect.
     pub(super) fn begin_counting(&mut self) {
-        self.baseline.get_or_insert_with(|| Totals::since(&self.replica.table, &Totals::default()));
+        self.baseline
+            .get_or_insert_with(|| Totals::since(&self.replica.table, &Totals::default()));
     }
 
     fn refuses_all(&self) -> bool {
@@ -107,12 +110,21 @@ impl Serving {
     }
 
     fn queue_command<S>(&mut self, connection: &Connection<S>, kind: u8, body: Vec<u8>) {
-        self.queue.add(TurnRun { number: connection.number, client: client_of(connection), kind, body, requests: 1 });
+        self.queue.add(TurnRun {
+            number: connection.number,
+            client: client_of(connection),
+            kind,
+            body,
+            requests: 1,
+        });
     }
 }
 
 fn client_of<S>(connection: &Connection<S>) -> u64 {
-    connection.identity.as_ref().map_or(0, |identity| identity.client)
+    connection
+        .identity
+        .as_ref()
+        .map_or(0, |identity| identity.client)
 }
 
 impl Mode for Serving {
@@ -121,7 +133,11 @@ impl Mode for Serving {
     }
 
     fn totals(&self) -> Totals {
-        self.baseline.as_ref().map_or_else(Totals::default, |baseline| Totals::since(self.table(), baseline))
+        self.baseline
+            .as_ref()
+            .map_or_else(Totals::default, |baseline| {
+                Totals::since(self.table(), baseline)
+            })
     }
 
     fn table_time(&self, _: u64) -> u64 {
@@ -129,7 +145,11 @@ impl Mode for Serving {
     }
 
     fn part_bytes<S>(&self, connection: &Connection<S>) -> usize {
-        match connection.identity.as_ref().map(|identity| self.queue.under_way(identity.client)) {
+        match connection
+            .identity
+            .as_ref()
+            .map(|identity| self.queue.under_way(identity.client))
+        {
             _ if connection.is_closing() || self.refuses_all() => PART_BYTES,
             _ if !self.reads_clients() => 0,
             None => PART_BYTES,
@@ -140,7 +160,12 @@ impl Mode for Serving {
     }
 
     fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, now: u64) {
-        let Dispatcher { mode: serving, authority, log, .. } = dispatcher;
+        let Dispatcher {
+            mode: serving,
+            authority,
+            log,
+            ..
+        } = dispatcher;
         let connection = &mut dispatcher.connections[handle];
         connection.served.reported_leader = serving.leader_slot;
         // While nothing can be logged, clients that come and go would pile up in the queue.
@@ -148,27 +173,69 @@ impl Mode for Serving {
             serving.serve(connection);
         }
         let identity = connection.identity.as_ref().expect("a welcomed client");
-        serving.redirects.leader_welcomes += u64::from(authority.role == ROLE_LEADER && !connection.is_relayed);
-        let host = if connection.transport == "unix" { "" } else { host_of(&connection.peer) };
-        if authority.role == ROLE_FOLLOWER && serving.redirects.add(identity.client, identity.hello_number, now, host) {
+        serving.redirects.leader_welcomes +=
+            u64::from(authority.role == ROLE_LEADER && !connection.is_relayed);
+        let host = if connection.transport == "unix" {
+            ""
+        } else {
+            host_of(&connection.peer)
+        };
+        if authority.role == ROLE_FOLLOWER
+            && serving
+                .redirects
+                .add(identity.client, identity.hello_number, now, host)
+        {
             let text = format!(
                 "a client has come back for {} s, so it probably can't reach the leader; check the leader's firewall \
                  and --advertise address, or choose another leader with ticketingd admin transfer",
                 RETURNING_NS / SECOND
             );
-            let fields = || [vec![("leader", Value::Text(authority.leader.clone()))], connection.fields()].concat();
+            let fields = || {
+                [
+                    vec![("leader", Value::Text(authority.leader.clone()))],
+                    connection.fields(),
+                ]
+                .concat()
+            };
             log.limited(now, Level::Warning, "client_returns", &text, fields);
         }
     }
 
     fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64) {
-        let (connection, batch) = (&mut dispatcher.connections[handle], &mut dispatcher.mode.batch);
-        let (number, before, may_share) = (connection.number, connection.out.len(), connection.may_share());
+        let (connection, batch) = (
+            &mut dispatcher.connections[handle],
+            &mut dispatcher.mode.batch,
+        );
+        let (number, before, may_share) = (
+            connection.number,
+            connection.out.len(),
+            connection.may_share(),
+        );
         batch.clear();
-        let is_valid = batch.feed(number, may_share, data, &mut connection.rest, &mut connection.out);
+        let is_valid = batch.feed(
+            number,
+            may_share,
+            data,
+            &mut connection.rest,
+            &mut connection.out,
+        );
         if !batch.commands.is_empty() {
-            let (client, body, requests) = (client_of(connection), batch.data.clone(), batch.commands.len());
-            dispatcher.queue_requests(handle, TurnRun { number, client, kind: batch::FRAMES, body, requests }, now);
+            let (client, body, requests) = (
+                client_of(connection),
+                batch.data.clone(),
+                batch.commands.len(),
+            );
+            dispatcher.queue_requests(
+                handle,
+                TurnRun {
+                    number,
+                    client,
+                    kind: batch::FRAMES,
+                    body,
+                    requests,
+                },
+                now,
+            );
         } else if connection.out.len() > before {
             // A client that only pings is idle, and needs no large buffer.
             connection.out.shrink_to_fit();
@@ -177,7 +244,11 @@ impl Mode for Serving {
             dispatcher.announce(handle);
         }
         if !is_valid {
-            dispatcher.refuse(handle, frames::explain(&dispatcher.connections[handle].rest, may_share), now);
+            dispatcher.refuse(
+                handle,
+                frames::explain(&dispatcher.connections[handle].rest, may_share),
+                now,
+            );
         }
     }
 
@@ -191,14 +262,23 @@ impl Mode for Serving {
         let is_possible = self.leading_term > 0 && !self.is_disk_full;
         if is_possible {
             let body = [&token.to_be_bytes(), key].concat();
-            self.queue.add(TurnRun { number: 0, client: 0, kind: batch::FORCED, body, requests: 1 });
+            self.queue.add(TurnRun {
+                number: 0,
+                client: 0,
+                kind: batch::FORCED,
+                body,
+                requests: 1,
+            });
         }
         is_possible
     }
 
     fn ignores_prefixes(&self) -> bool {
-        let version =
-            if self.leading_term > 0 || self.is_alone { Some(self.term_version) } else { self.leaders_version };
+        let version = if self.leading_term > 0 || self.is_alone {
+            Some(self.term_version)
+        } else {
+            self.leaders_version
+        };
         version.is_some_and(|version| version < SHARING_VERSION)
     }
 
@@ -227,7 +307,11 @@ impl<S> Dispatcher<S, Serving> {
             cluster_time_ns: replica.stamp,
             replica,
             baseline: None,
-            queue: TurnQueue::new(if settings.is_durable_alone { TURN_WORK_MAX } else { WORK_MAX }),
+            queue: TurnQueue::new(if settings.is_durable_alone {
+                TURN_WORK_MAX
+            } else {
+                WORK_MAX
+            }),
             leading_term: 0,
             term_version: settings.table_version,
             is_handing_over: false,
@@ -242,15 +326,26 @@ impl<S> Dispatcher<S, Serving> {
             look: (0, 0),
             batch: Batch::default(),
         };
-        let in_cluster =
-            Authority { mode: MODE_CLUSTER, slot: settings.slot, role: ROLE_UNKNOWN, ..Authority::STANDALONE };
-        let authority = if settings.is_durable_alone { Authority::STANDALONE } else { in_cluster };
+        let in_cluster = Authority {
+            mode: MODE_CLUSTER,
+            slot: settings.slot,
+            role: ROLE_UNKNOWN,
+            ..Authority::STANDALONE
+        };
+        let authority = if settings.is_durable_alone {
+            Authority::STANDALONE
+        } else {
+            in_cluster
+        };
         Dispatcher::with_mode(serving, authority, limits, secrets, log)
     }
 
     /// Return the handle of the connection with this number, if it still exists.
     pub(super) fn handle_of(&self, number: u64) -> Option<u32> {
-        self.connections.get(number as u32).filter(|connection| connection.number == number).map(|_| number as u32)
+        self.connections
+            .get(number as u32)
+            .filter(|connection| connection.number == number)
+            .map(|_| number as u32)
     }
 
     // Input
@@ -276,30 +371,60 @@ impl<S> Dispatcher<S, Serving> {
     fn refuse_new_keys(&mut self, handle: u32, run: &mut TurnRun, now: u64) {
         self.mode.check_held_keys();
         let (connection, table) = (&mut self.connections[handle], &self.mode.replica.table);
-        let prefix = connection.identity.as_ref().map_or(&[][..], |identity| identity.prefix());
+        let prefix = connection
+            .identity
+            .as_ref()
+            .map_or(&[][..], |identity| identity.prefix());
         let adds_key = |command: &Command, body: &[u8]| {
             // The reply must not reveal whether another team's key is in use.
             command.op == wire::ACQUIRE_SET
                 && command.keys(body).all(|key| key.starts_with(prefix))
                 && command.keys(body).any(|key| table.keys.find(key) == NONE)
         };
-        let refused = if self.mode.is_overfull { run.take_refused(adds_key) } else { Vec::new() };
-        refused.iter().for_each(|&request_id| wire::reply(&mut connection.out, wire::OVERLOADED, request_id, &[]));
+        let refused = if self.mode.is_overfull {
+            run.take_refused(adds_key)
+        } else {
+            Vec::new()
+        };
+        refused.iter().for_each(|&request_id| {
+            wire::reply(&mut connection.out, wire::OVERLOADED, request_id, &[])
+        });
         if !refused.is_empty() {
             self.log_limit("held_keys", table.limits.held_keys(), now);
         }
     }
 
     fn refuse_requests(&mut self, handle: u32, run: &TurnRun) {
-        let text =
-            if self.mode.is_alone { format!("{}; nothing was done", self.mode.full_cause) } else { NOT_LEADING.into() };
-        self.answer_with_error(handle, ERROR_NOT_SERVING, &text, run.commands().map(|(command, _)| command.request_id));
+        let text = if self.mode.is_alone {
+            format!("{}; nothing was done", self.mode.full_cause)
+        } else {
+            NOT_LEADING.into()
+        };
+        self.answer_with_error(
+            handle,
+            ERROR_NOT_SERVING,
+            &text,
+            run.commands().map(|(command, _)| command.request_id),
+        );
     }
 
-    fn answer_with_error(&mut self, handle: u32, code: u8, text: &str, request_ids: impl IntoIterator<Item = u64>) {
+    fn answer_with_error(
+        &mut self,
+        handle: u32,
+        code: u8,
+        text: &str,
+        request_ids: impl IntoIterator<Item = u64>,
+    ) {
         for request_id in request_ids {
             *self.counters.errors.entry(code).or_default() += 1;
-            self.send(handle, &Refusal { request_id, ..Refusal::new(code, text) }.frame());
+            self.send(
+                handle,
+                &Refusal {
+                    request_id,
+                    ..Refusal::new(code, text)
+                }
+                .frame(),
+            );
         }
     }
 
@@ -352,14 +477,21 @@ impl<S> Dispatcher<S, Serving> {
         for run in unsynced.into_iter().chain(self.mode.queue.clear()) {
             match self.handle_of(run.number) {
                 _ if run.kind != batch::FRAMES => self.mode.queue.add(run),
-                Some(handle) if !self.connections[handle].has_said_all() => self.refuse_requests(handle, &run),
+                Some(handle) if !self.connections[handle].has_said_all() => {
+                    self.refuse_requests(handle, &run)
+                }
                 _ => {}
             }
         }
     }
 
     /// Apply an entry that came from the queue, and pass its replies to the clients.
-    pub(super) fn apply(&mut self, entry: &Entry, runs: &[TurnRun], now: u64) -> Result<(), String> {
+    pub(super) fn apply(
+        &mut self,
+        entry: &Entry,
+        runs: &[TurnRun],
+        now: u64,
+    ) -> Result<(), String> {
         self.mode.replica.apply(entry)?;
         self.mode.queue.applied(runs);
         let mut answered = take(&mut self.mode.answered);
@@ -382,7 +514,9 @@ impl<S> Dispatcher<S, Serving> {
                 self.refuse(handle, Refusal::of_frame(&frame), now);
             }
         }
-        events.into_iter().for_each(|event| self.log_table_event(event, now));
+        events
+            .into_iter()
+            .for_each(|event| self.log_table_event(event, now));
         Ok(())
     }
 
@@ -399,9 +533,16 @@ impl<S> Dispatcher<S, Serving> {
     /// Tell clients whose pings are stuck behind their own requests that this node is alive.
     fn send_signs_of_life(&mut self, now: u64) {
         let (before, _) = self.mode.look;
-        self.mode.look = (before.wrapping_add(1), now + self.limits.keepalive_s * SECOND / 2);
+        self.mode.look = (
+            before.wrapping_add(1),
+            now + self.limits.keepalive_s * SECOND / 2,
+        );
         for client in self.mode.queue.clients() {
-            let Some(&handle) = self.clients.get(&client).filter(|&&handle| self.part_bytes(handle) == 0) else {
+            let Some(&handle) = self
+                .clients
+                .get(&client)
+                .filter(|&&handle| self.part_bytes(handle) == 0)
+            else {
                 continue;
             };
             let served = &mut self.connections[handle].served;
@@ -415,15 +556,24 @@ impl<S> Dispatcher<S, Serving> {
 
     /// Notify clients if the leader has changed, and stop serving if this node has lost.
     pub(super) fn update_leader(&mut self, leadership: &Leadership, now: u64) {
-        let leader = if self.mode.is_alone { ALONE } else { leadership.leader_at(now) };
-        let known =
-            LeaderInfo { role: self.authority.role, slot: self.mode.leader_slot, address: &self.authority.leader };
+        let leader = if self.mode.is_alone {
+            ALONE
+        } else {
+            leadership.leader_at(now)
+        };
+        let known = LeaderInfo {
+            role: self.authority.role,
+            slot: self.mode.leader_slot,
+            address: &self.authority.leader,
+        };
         let (has_changed, cluster_id) = (leader != known, cluster_id(leadership.raft));
         if has_changed || (!self.mode.has_advertised_id && !cluster_id.is_empty()) {
             self.advertise(leader, cluster_id, now);
         }
         let follows = leader.role == ROLE_FOLLOWER;
-        self.mode.leaders_version = follows.then(|| leadership.leaders_version(&self.mode.replica)).flatten();
+        self.mode.leaders_version = follows
+            .then(|| leadership.leaders_version(&self.mode.replica))
+            .flatten();
         if self.mode.leading_term > 0 && !leadership.leads_in(self.mode.leading_term) {
             self.end_term(now);
         }
@@ -431,7 +581,10 @@ impl<S> Dispatcher<S, Serving> {
             self.announce_leader();
             self.log_leader(leadership.raft.term, now);
             if leader.slot != UNKNOWN_SLOT {
-                self.mode.redirects.relaying.see_leader(leader.slot, leadership.raft.term, now);
+                self.mode
+                    .redirects
+                    .relaying
+                    .see_leader(leader.slot, leadership.raft.term, now);
             }
         }
     }
@@ -446,14 +599,18 @@ impl<S> Dispatcher<S, Serving> {
             _ => (Level::Info, "leader_changed"),
         };
         let (slot, term) = self.mode.last_logged_leader;
-        self.log.limited(now, level, event, "", || vec![("slot", Value::plain(slot)), ("term", Value::plain(term))]);
+        self.log.limited(now, level, event, "", || {
+            vec![("slot", Value::plain(slot)), ("term", Value::plain(term))]
+        });
     }
 
     /// Set what new clients are told about the leader and the cluster.
     fn advertise(&mut self, leader: LeaderInfo, cluster_id: &[u8], now: u64) {
         let mut fingerprint = [0; FINGERPRINT_BYTES];
         if !self.mode.is_alone && !cluster_id.is_empty() {
-            fingerprint.copy_from_slice(digest(&SHA256, &[FINGERPRINT_CONTEXT, cluster_id].concat()).as_ref());
+            fingerprint.copy_from_slice(
+                digest(&SHA256, &[FINGERPRINT_CONTEXT, cluster_id].concat()).as_ref(),
+            );
             if fingerprint != self.authority.fingerprint {
                 self.log.limited(now, Level::Info, "in_cluster", "", || {
                     vec![("fingerprint", Value::text(&hex(&fingerprint)))]
@@ -461,13 +618,22 @@ impl<S> Dispatcher<S, Serving> {
             }
         }
         self.mode.redirects.forget_visits();
-        (self.mode.leader_slot, self.mode.has_advertised_id) = (leader.slot, !cluster_id.is_empty());
-        self.authority = Authority { role: leader.role, fingerprint, leader: leader.address.into(), ..self.authority };
+        (self.mode.leader_slot, self.mode.has_advertised_id) =
+            (leader.slot, !cluster_id.is_empty());
+        self.authority = Authority {
+            role: leader.role,
+            fingerprint,
+            leader: leader.address.into(),
+            ..self.authority
+        };
     }
 
     /// Name the leader to the clients that aren't served and haven't been told yet.
     fn announce_leader(&mut self) {
-        let (leader_slot, frame) = (self.mode.leader_slot, frames::leader(&self.authority.leader));
+        let (leader_slot, frame) = (
+            self.mode.leader_slot,
+            frames::leader(&self.authority.leader),
+        );
         for handle in self.client_handles() {
             let served = &mut self.connections[handle].served;
             if !served.serves && ![NOBODY.slot, served.reported_leader].contains(&leader_slot) {
@@ -481,12 +647,20 @@ impl<S> Dispatcher<S, Serving> {
     fn end_term(&mut self, now: u64) {
         (self.mode.leading_term, self.mode.queue) = (0, TurnQueue::new(self.mode.queue.work_max));
         let frame = frames::leader(&self.authority.leader);
-        let welcomed = self.connections.iter().filter(|(_, connection)| connection.identity.is_some());
+        let welcomed = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| connection.identity.is_some());
         for handle in welcomed.map(|(handle, _)| handle).collect::<Vec<_>>() {
             let connection = &mut self.connections[handle];
             connection.served.reported_leader = self.mode.leader_slot;
             if take(&mut connection.served.serves) {
-                self.end(handle, "leader_changed", LastFrame::Bytes(frame.clone()), now);
+                self.end(
+                    handle,
+                    "leader_changed",
+                    LastFrame::Bytes(frame.clone()),
+                    now,
+                );
             } else if !connection.is_closing() {
                 self.send(handle, &frame);
             }

@@ -23,8 +23,15 @@ pub fn encode(replica: &Replica, configuration: &Configuration) -> Vec<u8> {
 }
 
 fn meta_of(replica: &Replica, configuration: &Configuration) -> Snapshot {
-    let Replica { index, term, stamp, .. } = *replica;
-    Snapshot { index, term, stamp, configuration: configuration.clone() }
+    let Replica {
+        index, term, stamp, ..
+    } = *replica;
+    Snapshot {
+        index,
+        term,
+        stamp,
+        configuration: configuration.clone(),
+    }
 }
 
 pub(super) fn encode_as(meta: &Snapshot, replica: &Replica) -> Vec<u8> {
@@ -35,12 +42,28 @@ pub(super) fn encode_as(meta: &Snapshot, replica: &Replica) -> Vec<u8> {
 }
 
 fn header(meta: &Snapshot, image_bytes: usize) -> Vec<u8> {
-    let Configuration { cluster_id, members, slots } = &meta.configuration;
-    assert_eq!(cluster_id.len(), CLUSTER_ID_BYTES, "a snapshot must belong to a cluster");
+    let Configuration {
+        cluster_id,
+        members,
+        slots,
+    } = &meta.configuration;
+    assert_eq!(
+        cluster_id.len(),
+        CLUSTER_ID_BYTES,
+        "a snapshot must belong to a cluster"
+    );
     let numbers = [meta.index, meta.term, meta.stamp].map(u64::to_be_bytes);
     let counts = [*slots, members.len()].map(|count| u8::try_from(count).expect("a small cluster"));
     let length = (image_bytes as u64).to_be_bytes();
-    [SNAPSHOT_MAGIC, numbers.as_flattened(), cluster_id, &counts, &encode_members(members), &length].concat()
+    [
+        SNAPSHOT_MAGIC,
+        numbers.as_flattened(),
+        cluster_id,
+        &counts,
+        &encode_members(members),
+        &length,
+    ]
+    .concat()
 }
 
 /// The file that `encode` would have returned at one moment, made in steps while the replica applies further entries.
@@ -63,7 +86,14 @@ impl Copy {
         let header_bytes = file.len();
         replica.begin_dump(&mut file);
         image_crc.update(&file[header_bytes..]);
-        Copy { file, is_complete: false, meta, header_bytes, image_crc, expected }
+        Copy {
+            file,
+            is_complete: false,
+            meta,
+            header_bytes,
+            image_crc,
+            expected,
+        }
     }
 
     pub fn step(&mut self, replica: &mut Replica, step_bytes: usize) {
@@ -71,12 +101,18 @@ impl Copy {
         self.is_complete = image::continue_dump(&mut replica.table, &mut self.file, step_bytes);
         self.image_crc.update(&self.file[before..]);
         if self.is_complete {
-            let (header, mut crc) = (header(&self.meta, self.file.len() - self.header_bytes), Hasher::new());
+            let (header, mut crc) = (
+                header(&self.meta, self.file.len() - self.header_bytes),
+                Hasher::new(),
+            );
             self.file[..self.header_bytes].copy_from_slice(&header);
             crc.update(&header);
             crc.combine(&self.image_crc);
             self.file.extend(crc.finalize().to_be_bytes());
-            assert!(self.expected.is_none_or(|hash| hash == blake2b(&self.file)), "a copy must equal the table");
+            assert!(
+                self.expected.is_none_or(|hash| hash == blake2b(&self.file)),
+                "a copy must equal the table"
+            );
         }
     }
 }
@@ -86,17 +122,40 @@ pub fn decode(data: &[u8]) -> Result<(Snapshot, &[u8]), String> {
     if !data.starts_with(SNAPSHOT_MAGIC) {
         return Err("not a snapshot of this version: its header doesn't match".into());
     }
-    let mut fields = Fields(without_crc(data).ok_or("the snapshot is damaged: its checksum doesn't match")?);
+    let mut fields =
+        Fields(without_crc(data).ok_or("the snapshot is damaged: its checksum doesn't match")?);
     let mut head = || {
-        let (_, index, term, stamp) = (fields.take(SNAPSHOT_MAGIC.len())?, fields.u64()?, fields.u64()?, fields.u64()?);
-        let (cluster_id, [slots, count]) = (fields.take(CLUSTER_ID_BYTES)?.into(), fields.array()?.map(usize::from));
-        let configuration =
-            Configuration { cluster_id, members: decode_members(fields.take(count * MEMBER_HEAD_BYTES)?), slots };
-        Some((Snapshot { index, term, stamp, configuration }, fields.u64()?))
+        let (_, index, term, stamp) = (
+            fields.take(SNAPSHOT_MAGIC.len())?,
+            fields.u64()?,
+            fields.u64()?,
+            fields.u64()?,
+        );
+        let (cluster_id, [slots, count]) = (
+            fields.take(CLUSTER_ID_BYTES)?.into(),
+            fields.array()?.map(usize::from),
+        );
+        let configuration = Configuration {
+            cluster_id,
+            members: decode_members(fields.take(count * MEMBER_HEAD_BYTES)?),
+            slots,
+        };
+        Some((
+            Snapshot {
+                index,
+                term,
+                stamp,
+                configuration,
+            },
+            fields.u64()?,
+        ))
     };
     match head() {
         Some((meta, length)) if length == fields.0.len() as u64 => Ok((meta, fields.0)),
-        Some(_) => Err(format!("the snapshot has {} bytes, which doesn't match the sizes of its parts", data.len())),
+        Some(_) => Err(format!(
+            "the snapshot has {} bytes, which doesn't match the sizes of its parts",
+            data.len()
+        )),
         None => Err("the snapshot can't be read: it ends inside its header".into()),
     }
 }
@@ -115,18 +174,24 @@ pub fn read(data: &[u8]) -> Result<(Snapshot, Replica), String> {
 
 /// Return the replica with which a log begins.
 pub fn restore(expected: Option<&Snapshot>, data: Option<&[u8]>) -> Result<Replica, String> {
-    let Some(expected) = expected else { return Ok(Replica::default()) };
+    let Some(expected) = expected else {
+        return Ok(Replica::default());
+    };
     let begins = format!("the log begins after entry {}", expected.index);
     match read(data.ok_or_else(|| format!("{begins}, but there is no snapshot"))?)? {
         (meta, replica) if meta == *expected => Ok(replica),
-        (meta, _) => Err(format!("the snapshot ends at entry {}, but {begins}", meta.index)),
+        (meta, _) => Err(format!(
+            "the snapshot ends at entry {}, but {begins}",
+            meta.index
+        )),
     }
 }
 
 /// Return whether a file has the format of a newer release.
 pub fn is_newer(data: &[u8]) -> bool {
     let (version, prefix) = SNAPSHOT_MAGIC.split_last().expect("a magic with a version");
-    data.strip_prefix(prefix).is_some_and(|rest| rest.first() > Some(version))
+    data.strip_prefix(prefix)
+        .is_some_and(|rest| rest.first() > Some(version))
         || decode(data).is_ok_and(|(_, image)| image.get(REPLICA_HEAD_BYTES) > Some(&TABLE_VERSION))
 }
 
@@ -138,7 +203,10 @@ pub fn replay(
     mut applied: impl FnMut(&Entry) -> Result<(), String>,
 ) -> Result<(), String> {
     while replica.index < index {
-        for entry in reader.read_entries(replica.index + 1, index, PIECE_BYTES).map_err(|error| explain(&error))? {
+        for entry in reader
+            .read_entries(replica.index + 1, index, PIECE_BYTES)
+            .map_err(|error| explain(&error))?
+        {
             replica.replay(&entry)?;
             applied(&entry)?;
         }
@@ -149,7 +217,10 @@ pub fn replay(
 /// Build the snapshot at `index` from the stored one and the log, and return its file and its checksum.
 /// This takes long, and the store may be written meanwhile.
 pub fn make(reader: &Reader, index: u64) -> Result<(Vec<u8>, Checksum), String> {
-    let (mut meta, mut replica) = match reader.mark().map(|mark| reader.read_snapshot(mark.snapshot.index)) {
+    let (mut meta, mut replica) = match reader
+        .mark()
+        .map(|mark| reader.read_snapshot(mark.snapshot.index))
+    {
         None => Default::default(),
         Some(Ok(Some(file))) => read(&file)?,
         Some(Ok(None)) => return Err("another snapshot was stored in the meantime".into()),
@@ -163,7 +234,10 @@ pub fn make(reader: &Reader, index: u64) -> Result<(Vec<u8>, Checksum), String> 
         Ok(())
     })?;
     if replica.index != index {
-        return Err(format!("the log reaches entry {}, but the snapshot needs entry {index}", replica.index));
+        return Err(format!(
+            "the log reaches entry {}, but the snapshot needs entry {index}",
+            replica.index
+        ));
     }
     if meta.configuration.cluster_id.is_empty() {
         return Err("a snapshot must belong to a cluster".into());

@@ -85,7 +85,10 @@ impl Snapshots {
 
     fn begin_count(&mut self) {
         let (slot, slots) = self.turn;
-        (self.entries, self.bytes) = (self.policy.entries * slot / slots, self.policy.bytes * slot / slots);
+        (self.entries, self.bytes) = (
+            self.policy.entries * slot / slots,
+            self.policy.bytes * slot / slots,
+        );
         self.counted_from = self.room.position;
     }
 
@@ -116,7 +119,12 @@ impl Snapshots {
 
     /// Replace the file of the snapshot at `index` from memory. Return false if that is done or under way.
     pub fn file_is_bad(&mut self, raft: &Raft, replica: &mut Replica, index: u64) -> bool {
-        if self.is_file_bad || raft.snapshot.as_ref().is_none_or(|snapshot| snapshot.index != index) {
+        if self.is_file_bad
+            || raft
+                .snapshot
+                .as_ref()
+                .is_none_or(|snapshot| snapshot.index != index)
+        {
             return false;
         }
         self.is_file_bad = true;
@@ -133,7 +141,8 @@ impl Snapshots {
 
     /// Record that a snapshot from the leader has replaced the lock table.
     pub fn installed(&mut self, file_bytes: usize) {
-        (self.file_bytes, self.begun, self.unstored, self.retry_ns) = (file_bytes, None, None, NEVER);
+        (self.file_bytes, self.begun, self.unstored, self.retry_ns) =
+            (file_bytes, None, None, NEVER);
         (self.is_file_bad, self.is_log_bad) = (false, false);
         self.room.cover(self.room.position, file_bytes);
         self.begin_count();
@@ -145,11 +154,16 @@ impl Snapshots {
 
     /// Return whether `advance` has more steps to take.
     pub fn is_copying(&self) -> bool {
-        self.begun.as_ref().and_then(|begun| begun.copy.as_ref()).is_some_and(|copy| !copy.is_complete)
+        self.begun
+            .as_ref()
+            .and_then(|begun| begun.copy.as_ref())
+            .is_some_and(|copy| !copy.is_complete)
     }
 
     fn has_copy(&self) -> bool {
-        self.begun.as_ref().is_some_and(|begun| begun.copy.is_some())
+        self.begun
+            .as_ref()
+            .is_some_and(|begun| begun.copy.is_some())
     }
 
     /// Start a snapshot if one is due, or continue the one in progress. Return the entry at which the
@@ -159,9 +173,15 @@ impl Snapshots {
             self.begin_if_due(raft, replica);
         }
         if self.begun.is_none() && now >= self.retry_ns {
-            (self.compacted, self.retry_ns) = (self.unstored.clone().map(|(compacted, _)| compacted), NEVER);
+            (self.compacted, self.retry_ns) =
+                (self.unstored.clone().map(|(compacted, _)| compacted), NEVER);
         }
-        let Begun { index, position, ref mut copy, .. } = *self.begun.as_mut()?;
+        let Begun {
+            index,
+            position,
+            ref mut copy,
+            ..
+        } = *self.begun.as_mut()?;
         let is_stable = index <= raft.stable_index();
         let Some(copy) = copy else {
             return (is_stable && !std::mem::replace(&mut self.is_making, true)).then_some(index);
@@ -178,7 +198,11 @@ impl Snapshots {
 
     fn begin_if_due(&mut self, raft: &Raft, replica: &mut Replica) {
         let (eighths, is_unstored) = (self.room.eighths(), self.unstored.is_some());
-        let can_copy = |costs| self.policy.copy_cost.is_some_and(|cost| replica.copy_cost() <= costs * cost);
+        let can_copy = |costs| {
+            self.policy
+                .copy_cost
+                .is_some_and(|cost| replica.copy_cost() <= costs * cost)
+        };
         if self.is_short_of_room && !is_unstored && replica.index > raft.log.base_index() {
             // The node serves nobody, so a long step does no harm.
             self.begin(raft, replica, true);
@@ -190,7 +214,8 @@ impl Snapshots {
         } else if replica.index > raft.snapshot_index()
             && (self.is_requested || (!is_unstored && (eighths >= DUE || self.has_grown())))
         {
-            let is_from_memory = self.is_log_bad || can_copy(if eighths >= LATE { QUICK_COSTS } else { 1 });
+            let is_from_memory =
+                self.is_log_bad || can_copy(if eighths >= LATE { QUICK_COSTS } else { 1 });
             // Storing a snapshot deletes the log that a replay would read.
             if is_from_memory || !is_unstored || self.retry_ns != NEVER {
                 self.begin(raft, replica, is_from_memory);
@@ -200,30 +225,52 @@ impl Snapshots {
 
     fn has_grown(&self) -> bool {
         let policy = &self.policy;
-        let is_worth_it = self.room.position - self.counted_from >= policy.files as u64 * self.file_bytes as u64;
+        let is_worth_it =
+            self.room.position - self.counted_from >= policy.files as u64 * self.file_bytes as u64;
         is_worth_it && (self.entries >= policy.entries || self.bytes >= policy.bytes)
     }
 
     fn begin(&mut self, raft: &Raft, replica: &mut Replica, is_from_memory: bool) {
         let copy = is_from_memory.then(|| Copy::begin(replica, raft.history.at(replica.index)));
         let position = self.room.position;
-        self.begun = Some(Begun { index: replica.index, checksum: replica.checksum, position, copy });
-        (self.entries, self.bytes, self.counted_from, self.is_requested) = (0, 0, position, false);
+        self.begun = Some(Begun {
+            index: replica.index,
+            checksum: replica.checksum,
+            position,
+            copy,
+        });
+        (
+            self.entries,
+            self.bytes,
+            self.counted_from,
+            self.is_requested,
+        ) = (0, 0, position, false);
     }
 
     /// Handle the other thread's result, which is None if it has failed. Return whether it was still wanted.
-    pub fn made(&mut self, raft: &mut Raft, index: u64, result: Option<(Vec<u8>, Checksum)>) -> bool {
+    pub fn made(
+        &mut self,
+        raft: &mut Raft,
+        index: u64,
+        result: Option<(Vec<u8>, Checksum)>,
+    ) -> bool {
         self.is_making = false;
         // A newer snapshot may have been installed or begun in the meantime.
-        let Some(begun) = self.begun.take_if(|begun| begun.index == index && begun.copy.is_none()) else {
+        let Some(begun) = self
+            .begun
+            .take_if(|begun| begun.index == index && begun.copy.is_none())
+        else {
             return false;
         };
         match result {
-            Some((file, checksum)) if checksum == begun.checksum => self.compact(raft, index, begun.position, file),
+            Some((file, checksum)) if checksum == begun.checksum => {
+                self.compact(raft, index, begun.position, file)
+            }
             Some((_, checksum)) => {
                 let (replayed, own) = (hex(&checksum), hex(&begun.checksum));
-                self.diverged =
-                    Some(format!("replaying the log to entry {index} gave {replayed}, but this node has {own}"));
+                self.diverged = Some(format!(
+                    "replaying the log to entry {index} gave {replayed}, but this node has {own}"
+                ));
             }
             None => self.log_is_bad(),
         }
@@ -232,15 +279,30 @@ impl Snapshots {
 
     fn compact(&mut self, raft: &mut Raft, index: u64, position: u64, file: Vec<u8>) {
         let snapshot = raft.compact(index, self.trailing(raft, index));
-        (self.begun, self.file_bytes, self.is_file_bad, self.is_log_bad) = (None, file.len(), false, false);
-        let compacted = Compacted { snapshot, file: file.into(), base_index: raft.log.base_index() };
+        (
+            self.begun,
+            self.file_bytes,
+            self.is_file_bad,
+            self.is_log_bad,
+        ) = (None, file.len(), false, false);
+        let compacted = Compacted {
+            snapshot,
+            file: file.into(),
+            base_index: raft.log.base_index(),
+        };
         (self.unstored, self.retry_ns) = (Some((compacted.clone(), position)), NEVER);
         self.compacted = Some(compacted);
     }
 
     /// Record that a snapshot is on disk, or that there was no room for it.
     pub fn written(&mut self, snapshot: &Snapshot, is_stored: bool, now: u64) {
-        let Some(&(_, position)) = self.unstored.as_ref().filter(|(it, _)| it.snapshot == *snapshot) else { return };
+        let Some(&(_, position)) = self
+            .unstored
+            .as_ref()
+            .filter(|(it, _)| it.snapshot == *snapshot)
+        else {
+            return;
+        };
         if is_stored {
             self.room.cover(position, self.file_bytes);
             self.unstored = None;
@@ -253,11 +315,22 @@ impl Snapshots {
         if self.is_short_of_room || self.is_log_bad {
             return 0;
         }
-        let (first, mut size) = (raft.log.base_index().max(index.saturating_sub(self.policy.trailing)) + 1, 0);
-        let kept = raft.log.slice(first, index).iter().rev().take_while(|entry| {
-            size += entry.size();
-            size <= self.policy.trailing_bytes
-        });
+        let (first, mut size) = (
+            raft.log
+                .base_index()
+                .max(index.saturating_sub(self.policy.trailing))
+                + 1,
+            0,
+        );
+        let kept = raft
+            .log
+            .slice(first, index)
+            .iter()
+            .rev()
+            .take_while(|entry| {
+                size += entry.size();
+                size <= self.policy.trailing_bytes
+            });
         kept.count() as u64
     }
 }

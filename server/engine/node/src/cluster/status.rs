@@ -64,7 +64,8 @@ pub struct ClusterStatus {
 
 /// Return the leader's slot as of the last turn, or None if no leader is known.
 pub fn leader_slot(raft: &Raft) -> Option<u8> {
-    raft.configuration().slot_of(raft.named_leader(raft.now_ns)?)
+    raft.configuration()
+        .slot_of(raft.named_leader(raft.now_ns)?)
 }
 
 impl ClusterStatus {
@@ -102,22 +103,45 @@ fn followers(raft: &Raft) -> &[Progress] {
 
 fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {
     let (raft, configuration) = (node.raft(), node.raft().configuration());
-    let holders =
-        (0..configuration.slots.max(node.settings.slots()) as u8).map(|slot| match configuration.holder(slot) {
+    let holders = (0..configuration.slots.max(node.settings.slots()) as u8).map(|slot| {
+        match configuration.holder(slot) {
             Some(holder) => member(node, slot, holder, Kind::Voter),
-            None => MemberStatus { slot, ..MemberStatus::default() },
-        });
-    let learners = followers(raft).iter().filter(|peer| configuration.slot_of(peer.node_id).is_none());
-    holders.chain(learners.filter_map(|peer| Some(member(node, peer.slot?, peer.node_id, Kind::Learner)))).collect()
+            None => MemberStatus {
+                slot,
+                ..MemberStatus::default()
+            },
+        }
+    });
+    let learners = followers(raft)
+        .iter()
+        .filter(|peer| configuration.slot_of(peer.node_id).is_none());
+    holders
+        .chain(
+            learners.filter_map(|peer| Some(member(node, peer.slot?, peer.node_id, Kind::Learner))),
+        )
+        .collect()
 }
 
 fn member<S>(node: &ClusterNode<S>, slot: u8, node_id: u64, kind: Kind) -> MemberStatus {
-    let (raft, hello, (used, own)) = (node.raft(), node.members().hello_of(node_id), node.table_versions());
+    let (raft, hello, (used, own)) = (
+        node.raft(),
+        node.members().hello_of(node_id),
+        node.table_versions(),
+    );
     let (is_self, peer) = (node_id == raft.node_id, find(followers(raft), node_id));
     // A new leader's `matched` begins at 0. That counts as lag only for a peer that is there, and still confirms nothing.
-    let known = peer.filter(|peer| peer.matched > 0 || peer.is_reverted || (peer.answered && hello.is_some()));
-    let matched = if is_self && raft.is_leader() { Some(raft.stable_index()) } else { known.map(|peer| peer.matched) };
-    let table_version = if is_self { Some(own) } else { hello.map(|hello| hello.versions.1) };
+    let known = peer
+        .filter(|peer| peer.matched > 0 || peer.is_reverted || (peer.answered && hello.is_some()));
+    let matched = if is_self && raft.is_leader() {
+        Some(raft.stable_index())
+    } else {
+        known.map(|peer| peer.matched)
+    };
+    let table_version = if is_self {
+        Some(own)
+    } else {
+        hello.map(|hello| hello.versions.1)
+    };
     MemberStatus {
         slot,
         node_id: Some(node_id),
@@ -125,7 +149,9 @@ fn member<S>(node: &ClusterNode<S>, slot: u8, node_id: u64, kind: Kind) -> Membe
         kind,
         is_up: is_self || hello.is_some(),
         lag: matched.map(|matched| raft.log.last_index().saturating_sub(matched)),
-        heard_ns_ago: peer.filter(|peer| peer.answered).map(|peer| raft.now_ns - peer.heard_ns),
+        heard_ns_ago: peer
+            .filter(|peer| peer.answered)
+            .map(|peer| raft.now_ns - peer.heard_ns),
         table_version,
         blocks_upgrade: used < own && table_version.is_none_or(|version| version <= used),
     }

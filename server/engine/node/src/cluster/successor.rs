@@ -21,7 +21,11 @@ use crate::storage::store::Opened;
 /// Return the clusters that a directory's cluster has replaced. The inner error says why the snapshot or
 /// the log is invalid.
 pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Succession, String>> {
-    let Opened { store, restored, snapshot_file } = opened;
+    let Opened {
+        store,
+        restored,
+        snapshot_file,
+    } = opened;
     let succession = match read_replaced(&**store.directory())? {
         Some(Ok(succession)) => succession.of_cluster(&store.identity.cluster_id),
         Some(Err(problem)) => {
@@ -34,14 +38,24 @@ pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Successi
         }
         None => Succession::default(),
     };
-    let Some(file) = snapshot_file.as_ref().filter(|_| !succession.pending.is_empty()) else {
+    let Some(file) = snapshot_file
+        .as_ref()
+        .filter(|_| !succession.pending.is_empty())
+    else {
         return Ok(Ok(succession));
     };
     // The first grant reaches the log before it reaches the file, so a crash may have come between.
     Ok(snapshot_file::read(file).and_then(|(_, mut replica)| {
-        let (before, last) = (confirmations(&replica.table), restored.entries.last().map_or(0, |entry| entry.index));
+        let (before, last) = (
+            confirmations(&replica.table),
+            restored.entries.last().map_or(0, |entry| entry.index),
+        );
         snapshot_file::replay(&mut replica, store.reader(), last, |_| Ok(()))?;
-        Ok(if confirmations(&replica.table) > before { succession.in_use() } else { succession })
+        Ok(if confirmations(&replica.table) > before {
+            succession.in_use()
+        } else {
+            succession
+        })
     }))
 }
 
@@ -65,7 +79,11 @@ pub(super) struct Successor {
 impl Successor {
     /// `table` is the node's lock table before any entry is applied.
     pub fn new(succession: Succession, table: &Table) -> Self {
-        Successor { is_stored: succession == Succession::default(), succession, confirmations: confirmations(table) }
+        Successor {
+            is_stored: succession == Succession::default(),
+            succession,
+            confirmations: confirmations(table),
+        }
     }
 
     /// Return the record if it must be stored.
@@ -104,9 +122,20 @@ impl Successor {
 /// Return how a node stops after it has met a node of another cluster, or None if it goes on.
 pub(super) fn must_stop(own: &PeerHello, other: &PeerHello) -> Option<Stop> {
     let ours = own.extras.as_ref()?;
-    let place = format!("slot {} belongs to cluster {}", other.slot, hex(&other.cluster_id));
-    let stop = |file: StopFile| Some(Stop { reason: format!("{place}: {}", file.reason()), file: Some(file) });
-    let lists = |ids: &[[u8; CLUSTER_ID_BYTES]], hello: &PeerHello| ids.iter().any(|id| id[..] == hello.cluster_id);
+    let place = format!(
+        "slot {} belongs to cluster {}",
+        other.slot,
+        hex(&other.cluster_id)
+    );
+    let stop = |file: StopFile| {
+        Some(Stop {
+            reason: format!("{place}: {}", file.reason()),
+            file: Some(file),
+        })
+    };
+    let lists = |ids: &[[u8; CLUSTER_ID_BYTES]], hello: &PeerHello| {
+        ids.iter().any(|id| id[..] == hello.cluster_id)
+    };
     let is_alone = ours.is_alone == Some(true);
     // A release without the extras knows nothing of successors, and never stops for one.
     match &other.extras {

@@ -39,17 +39,29 @@ impl TurnRun {
 
     /// Remove the requests that `is_refused` chooses from a run of `FRAMES`, and return their ids.
     pub fn take_refused(&mut self, is_refused: impl Fn(&Command, &[u8]) -> bool) -> Vec<u64> {
-        let (refused, kept): (Vec<_>, Vec<_>) =
-            self.commands().partition(|(command, _)| is_refused(command, &self.body));
+        let (refused, kept): (Vec<_>, Vec<_>) = self
+            .commands()
+            .partition(|(command, _)| is_refused(command, &self.body));
         self.requests = kept.len();
-        self.body = kept.into_iter().flat_map(|(_, place)| &self.body[place]).copied().collect();
-        refused.into_iter().map(|(command, _)| command.request_id).collect()
+        self.body = kept
+            .into_iter()
+            .flat_map(|(_, place)| &self.body[place])
+            .copied()
+            .collect();
+        refused
+            .into_iter()
+            .map(|(command, _)| command.request_id)
+            .collect()
     }
 
     /// Keep the first `requests`, which must be fewer than all, and return the others.
     fn cut(&mut self, requests: usize) -> TurnRun {
         let (_, last) = self.commands().nth(requests - 1).expect("more requests");
-        let rest = TurnRun { body: self.body.split_off(last.end), requests: self.requests - requests, ..*self };
+        let rest = TurnRun {
+            body: self.body.split_off(last.end),
+            requests: self.requests - requests,
+            ..*self
+        };
         self.requests = requests;
         rest
     }
@@ -84,7 +96,15 @@ pub struct TurnQueue {
 impl TurnQueue {
     pub fn new(work_max: usize) -> Self {
         let (runs, under_way, busy, commands) = Default::default();
-        TurnQueue { requests: 0, size: 0, work_max, runs, under_way, busy, commands }
+        TurnQueue {
+            requests: 0,
+            size: 0,
+            work_max,
+            runs,
+            under_way,
+            busy,
+            commands,
+        }
     }
 
     pub fn is_full(&self) -> bool {
@@ -96,7 +116,11 @@ impl TurnQueue {
     }
 
     pub fn has_only_busy_clients(&self) -> bool {
-        !self.busy.is_empty() && self.runs.iter().all(|run| self.busy.contains_key(&run.client))
+        !self.busy.is_empty()
+            && self
+                .runs
+                .iter()
+                .all(|run| self.busy.contains_key(&run.client))
     }
 
     pub fn add(&mut self, run: TurnRun) {
@@ -143,7 +167,12 @@ impl TurnQueue {
     }
 
     /// Return how many of a run's requests fit into `room`, and their cost. The last one may exceed it.
-    fn fit_to_budget(commands: &mut Vec<Command>, table: &Table, run: &TurnRun, room: usize) -> (usize, usize) {
+    fn fit_to_budget(
+        commands: &mut Vec<Command>,
+        table: &Table,
+        run: &TurnRun,
+        room: usize,
+    ) -> (usize, usize) {
         if run.kind != FRAMES {
             return (1, 1);
         }
@@ -166,12 +195,18 @@ impl TurnQueue {
         let (spent, late) = self.take_shares(table, SHARE_MAX, &mut entry);
         if !late.is_empty() {
             // The sort is stable, so each client's requests stay in order.
-            self.runs.make_contiguous().sort_by_key(|run| late.contains(&run.client));
+            self.runs
+                .make_contiguous()
+                .sort_by_key(|run| late.contains(&run.client));
         }
         self.take_shares(table, self.work_max, &mut entry);
         for run in &entry.runs {
             self.requests -= run.requests;
-            if entry.work >= SHARE_MAX && spent.get(&run.client).is_some_and(|&spent| spent >= SHARE_MAX) {
+            if entry.work >= SHARE_MAX
+                && spent
+                    .get(&run.client)
+                    .is_some_and(|&spent| spent >= SHARE_MAX)
+            {
                 *self.busy.entry(run.client).or_default() += run.requests;
             }
         }
@@ -181,17 +216,29 @@ impl TurnQueue {
 
     /// Add up to `share` of work from each client to `entry`. Return what each has spent, and the clients
     /// that had more.
-    fn take_shares(&mut self, table: &Table, share: usize, entry: &mut Taken) -> (HashMap<u64, usize>, HashSet<u64>) {
-        let (mut room, mut spent, mut late) = (self.work_max.saturating_sub(entry.work), HashMap::new(), Vec::new());
+    fn take_shares(
+        &mut self,
+        table: &Table,
+        share: usize,
+        entry: &mut Taken,
+    ) -> (HashMap<u64, usize>, HashSet<u64>) {
+        let (mut room, mut spent, mut late) = (
+            self.work_max.saturating_sub(entry.work),
+            HashMap::new(),
+            Vec::new(),
+        );
         while room > 0 && entry.size < BYTES_MAX {
-            let Some(mut run) = self.runs.pop_front() else { break };
+            let Some(mut run) = self.runs.pop_front() else {
+                break;
+            };
             let spent = spent.entry(run.client).or_default();
             let mine = share.saturating_sub(*spent);
             if mine == 0 {
                 late.push(run);
                 continue;
             }
-            let (count, cost) = Self::fit_to_budget(&mut self.commands, table, &run, mine.min(room));
+            let (count, cost) =
+                Self::fit_to_budget(&mut self.commands, table, &run, mine.min(room));
             // One request can cost more than the whole budget, and must leave room for other clients.
             room = room.saturating_sub(cost.min(mine));
             entry.work += cost;
@@ -205,7 +252,9 @@ impl TurnQueue {
             entry.runs.push(run);
         }
         let clients = late.iter().map(|run| run.client).collect();
-        late.into_iter().rev().for_each(|run| self.runs.push_front(run));
+        late.into_iter()
+            .rev()
+            .for_each(|run| self.runs.push_front(run));
         (spent, clients)
     }
 }

@@ -99,7 +99,10 @@ impl From<String> for Stop {
 
 impl From<StopFile> for Stop {
     fn from(file: StopFile) -> Self {
-        Stop { reason: file.reason(), file: Some(file) }
+        Stop {
+            reason: file.reason(),
+            file: Some(file),
+        }
     }
 }
 

@@ -26,7 +26,9 @@ pub struct Versions {
 fn version_in(entry: &Entry) -> Option<u8> {
     match entry.kind {
         // An invalid entry stops the node when it is applied.
-        NOOP => Noop::decode(entry.payload.bytes()).ok().map(|noop| noop.table_version),
+        NOOP => Noop::decode(entry.payload.bytes())
+            .ok()
+            .map(|noop| noop.table_version),
         FOUND => Some(founding_version(entry.payload.bytes())),
         _ => None,
     }
@@ -40,7 +42,11 @@ impl Versions {
         if let Some((_, version)) = self.known.get().filter(|known| known.0 == term) {
             return version;
         }
-        let versions = raft.log.slice_from(replica.index + 1).iter().filter_map(version_in);
+        let versions = raft
+            .log
+            .slice_from(replica.index + 1)
+            .iter()
+            .filter_map(version_in);
         let version = versions.fold(replica.table.version, u8::max);
         self.known.set(Some((term, version)));
         version
@@ -53,11 +59,19 @@ impl Versions {
     }
 
     /// Transfer leadership if a new term would have a higher version than the current one.
-    pub fn raise_if_possible(&mut self, raft: &mut Raft, members: &Membership, term_version: u8, now: u64) {
+    pub fn raise_if_possible(
+        &mut self,
+        raft: &mut Raft,
+        members: &Membership,
+        term_version: u8,
+        now: u64,
+    ) {
         self.transfer_at_ns = match self.transfer_at_ns {
             _ if members.table_version(raft) <= term_version => None,
             None => Some(now + SETTLE_NS),
-            Some(at_ns) if now >= at_ns && raft.transfer(now, None).is_some() => Some(now + AGAIN_NS),
+            Some(at_ns) if now >= at_ns && raft.transfer(now, None).is_some() => {
+                Some(now + AGAIN_NS)
+            }
             unchanged => unchanged,
         };
     }

@@ -35,21 +35,44 @@ impl<S, M: Mode> Dispatcher<S, M> {
         };
         let (client, hello_number, label) = (hello.client(), hello.number(), hello.label());
         // The new connection has no identity yet, so its own fields lack these.
-        let newcomer = || vec![("label", Value::text(&label)), ("secret", Value::text(&secret.name))];
+        let newcomer = || {
+            vec![
+                ("label", Value::text(&label)),
+                ("secret", Value::text(&secret.name)),
+            ]
+        };
         if let Some(text) = self.why_forbidden(client, &secret) {
             let mut who = newcomer();
-            let other = self.secret_of_client(client).filter(|_| secret.prefix.is_some());
+            let other = self
+                .secret_of_client(client)
+                .filter(|_| secret.prefix.is_some());
             who.extend(other.map(|name| ("other_secret", Value::text(name))));
             self.refuse_naming(handle, Refusal::new(ERROR_FORBIDDEN, text), who, now);
             return false;
         }
         if let Some(&rival) = self.clients.get(&client) {
-            let rival_number = self.connections[rival].identity.as_ref().map_or(0, |it| it.hello_number);
-            let loser = if hello_number > rival_number { rival } else { handle };
-            let text = format!("replaced by connection {} of the same client", hello_number.max(rival_number));
-            let rival_secret = self.connections[rival].secret_name().filter(|&name| name != secret.name);
+            let rival_number = self.connections[rival]
+                .identity
+                .as_ref()
+                .map_or(0, |it| it.hello_number);
+            let loser = if hello_number > rival_number {
+                rival
+            } else {
+                handle
+            };
+            let text = format!(
+                "replaced by connection {} of the same client",
+                hello_number.max(rival_number)
+            );
+            let rival_secret = self.connections[rival]
+                .secret_name()
+                .filter(|&name| name != secret.name);
             let winner = rival_secret.map(|name| if loser == handle { name } else { &secret.name });
-            let mut more = if loser == handle && winner.is_some() { newcomer() } else { Vec::new() };
+            let mut more = if loser == handle && winner.is_some() {
+                newcomer()
+            } else {
+                Vec::new()
+            };
             more.extend(winner.map(|name| ("other_secret", Value::text(name))));
             self.refuse_naming(loser, Refusal::new(ERROR_TAKEN_OVER, text), more, now);
             if loser == handle {
@@ -57,7 +80,14 @@ impl<S, M: Mode> Dispatcher<S, M> {
             }
         } else if self.client_count() + self.mode.relay_sockets() >= self.limits.connections {
             self.log_limit("connections", self.limits.connections, now);
-            self.refuse(handle, Refusal::new(ERROR_TOO_MANY_CONNECTIONS, "too many connections; try again later"), now);
+            self.refuse(
+                handle,
+                Refusal::new(
+                    ERROR_TOO_MANY_CONNECTIONS,
+                    "too many connections; try again later",
+                ),
+                now,
+            );
             return false;
         }
         self.leave_handshakes(handle);
@@ -69,10 +99,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
             &self.authority,
             self.limits.keepalive_s as u16,
         ));
-        connection.identity = Some(Identity { version: hello.version(), client, hello_number, label, secret });
+        connection.identity = Some(Identity {
+            version: hello.version(),
+            client,
+            hello_number,
+            label,
+            secret,
+        });
         (connection.state, connection.heard_ns) = (State::Open, now);
         *self.counters.welcomed.entry(connection.kind()).or_default() += 1;
-        self.log.limited(now, Level::Debug, "connected", "", || connection.fields());
+        self.log
+            .limited(now, Level::Debug, "connected", "", || connection.fields());
         M::connected(self, handle, now);
         self.set_timer(handle, now + self.silence_ns());
         self.announce(handle);
@@ -80,13 +117,15 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     fn why_forbidden(&self, client: u64, secret: &Secret) -> Option<&'static str> {
-        let rival = self.connection_of(client).and_then(|rival| rival.identity.as_ref());
+        let rival = self
+            .connection_of(client)
+            .and_then(|rival| rival.identity.as_ref());
         match secret.prefix.as_deref() {
             None => Some("this secret has no rule in the server's access file"),
             Some([]) => None,
-            Some(_) if self.mode.ignores_prefixes() => {
-                Some("a restricted secret can't be used until every node of the cluster is upgraded")
-            }
+            Some(_) if self.mode.ignores_prefixes() => Some(
+                "a restricted secret can't be used until every node of the cluster is upgraded",
+            ),
             Some(_) if rival.is_some_and(|rival| rival.secret.prefix != secret.prefix) => {
                 Some("this client id is in use by a connection with other access")
             }

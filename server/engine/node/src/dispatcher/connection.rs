@@ -4,7 +4,16 @@ use super::Secret;
 use crate::frames::{Greeting, SHARING_PROTOCOL};
 use crate::logger::{Fields, Value};
 
-const LANGUAGES: [&str; 8] = ["c", "csharp", "go", "java", "javascript", "python", "ruby", "rust"];
+const LANGUAGES: [&str; 8] = [
+    "c",
+    "csharp",
+    "go",
+    "java",
+    "javascript",
+    "python",
+    "ruby",
+    "rust",
+];
 /// The capacity that an empty output buffer keeps while its client is active.
 const OUT_BYTES_KEPT: usize = 1 << 16;
 
@@ -114,7 +123,9 @@ impl<S> Connection<S> {
 
     /// Whether the client's protocol version has limits and `inspect`.
     pub(crate) fn may_share(&self) -> bool {
-        self.identity.as_ref().is_some_and(|identity| identity.version >= SHARING_PROTOCOL)
+        self.identity
+            .as_ref()
+            .is_some_and(|identity| identity.version >= SHARING_PROTOCOL)
     }
 
     /// Forget bytes that have been sent, and return how many are left.
@@ -130,19 +141,43 @@ impl<S> Connection<S> {
 
     /// Return the metric labels: the protocol version, the transport and the client's language.
     pub(super) fn kind(&self) -> (u8, &'static str, &'static str) {
-        let (version, label) = self.identity.as_ref().map_or((0, ""), |it| (it.version, &it.label));
-        let named = label.rsplit(';').next().and_then(|last| last.split('/').next());
-        (version, self.transport, LANGUAGES.into_iter().find(|&known| Some(known) == named).unwrap_or("other"))
+        let (version, label) = self
+            .identity
+            .as_ref()
+            .map_or((0, ""), |it| (it.version, &it.label));
+        let named = label
+            .rsplit(';')
+            .next()
+            .and_then(|last| last.split('/').next());
+        (
+            version,
+            self.transport,
+            LANGUAGES
+                .into_iter()
+                .find(|&known| Some(known) == named)
+                .unwrap_or("other"),
+        )
     }
 
     pub(super) fn secret_name(&self) -> Option<&str> {
-        self.identity.as_ref().map(|identity| identity.secret.name.as_str())
+        self.identity
+            .as_ref()
+            .map(|identity| identity.secret.name.as_str())
     }
 
     /// Return the fields that identify the connection in the log.
     pub(crate) fn fields(&self) -> Fields {
-        let mut fields = vec![("connection", Value::plain(self.number >> 32)), ("peer", Value::text(&self.peer))];
-        if let Some(Identity { client, label, secret, .. }) = &self.identity {
+        let mut fields = vec![
+            ("connection", Value::plain(self.number >> 32)),
+            ("peer", Value::text(&self.peer)),
+        ];
+        if let Some(Identity {
+            client,
+            label,
+            secret,
+            ..
+        }) = &self.identity
+        {
             fields.push(("label", Value::text(label)));
             fields.extend((!secret.name.is_empty()).then(|| ("secret", Value::text(&secret.name))));
             fields.push(("client_id", Value::plain(client)));

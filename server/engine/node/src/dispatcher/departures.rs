@@ -28,9 +28,20 @@ pub(super) struct Departures {
 
 impl Departures {
     /// Remember a client. There is room for all connections, which may end at once.
-    pub fn add(&mut self, identity: &Identity, peer: &str, reason: &'static str, connections_max: u64) {
+    pub fn add(
+        &mut self,
+        identity: &Identity,
+        peer: &str,
+        reason: &'static str,
+        connections_max: u64,
+    ) {
         self.serial += 1;
-        let departure = Departure { serial: self.serial, label: identity.label[..].into(), peer: peer.into(), reason };
+        let departure = Departure {
+            serial: self.serial,
+            label: identity.label[..].into(),
+            peer: peer.into(),
+            reason,
+        };
         self.order.insert(self.serial, identity.client);
         if let Some(earlier) = self.clients.insert(identity.client, departure) {
             self.order.remove(&earlier.serial);
@@ -42,28 +53,55 @@ impl Departures {
 
     /// Return the fields that name a client in the log, or none if it is unknown.
     pub fn fields(&self, client: u64) -> Fields {
-        let Some(Departure { label, peer, reason, .. }) = self.clients.get(&client) else { return Fields::new() };
-        vec![("peer", Value::text(peer)), ("label", Value::text(label)), ("disconnected", Value::text(reason))]
+        let Some(Departure {
+            label,
+            peer,
+            reason,
+            ..
+        }) = self.clients.get(&client)
+        else {
+            return Fields::new();
+        };
+        vec![
+            ("peer", Value::text(peer)),
+            ("label", Value::text(label)),
+            ("disconnected", Value::text(reason)),
+        ]
     }
 }
 
 impl<S, M> Dispatcher<S, M> {
     /// Return the label that a client had when it last left.
     pub fn last_label_of(&self, client: u64) -> Option<&str> {
-        self.departures.clients.get(&client).map(|departure| &*departure.label)
+        self.departures
+            .clients
+            .get(&client)
+            .map(|departure| &*departure.label)
     }
 }
 
 #[test]
 fn the_clients_that_left_last_are_remembered() {
-    for (connections_max, room) in [(5, REMEMBERED_MIN), (REMEMBERED_MIN + 5, REMEMBERED_MIN + 5)] {
+    for (connections_max, room) in [
+        (5, REMEMBERED_MIN),
+        (REMEMBERED_MIN + 5, REMEMBERED_MIN + 5),
+    ] {
         let mut departures = Departures::default();
         for client in (0..room).chain([0, 0, room]) {
             let (label, secret) = ("name".into(), super::Secret::empty());
-            let identity = Identity { version: 5, client, hello_number: 1, label, secret };
+            let identity = Identity {
+                version: 5,
+                client,
+                hello_number: 1,
+                label,
+                secret,
+            };
             departures.add(&identity, "peer", "eof", connections_max);
         }
-        assert_eq!(Vec::from_iter((0..=room).filter(|&client| departures.fields(client).is_empty())), [1]);
+        assert_eq!(
+            Vec::from_iter((0..=room).filter(|&client| departures.fields(client).is_empty())),
+            [1]
+        );
         assert_eq!(departures.order.len() as u64, room);
     }
 }

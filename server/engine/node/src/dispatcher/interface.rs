@@ -72,17 +72,30 @@ pub struct Secret {
 impl Secret {
     /// Return the secret of a server that has none.
     pub fn empty() -> Self {
-        Secret { name: String::new(), value: Vec::new(), written_name: String::new(), prefix: Some(Vec::new()) }
+        Secret {
+            name: String::new(),
+            value: Vec::new(),
+            written_name: String::new(),
+            prefix: Some(Vec::new()),
+        }
     }
 
     pub fn new(name: &str, value: &[u8]) -> Result<Self, String> {
         if !(1..=SECRET_BYTES_MAX).contains(&value.len()) {
-            return Err(format!("a secret must have 1 to {SECRET_BYTES_MAX} bytes (got {})", value.len()));
+            return Err(format!(
+                "a secret must have 1 to {SECRET_BYTES_MAX} bytes (got {})",
+                value.len()
+            ));
         }
         if value.iter().any(|byte| b"\0\r\n".contains(byte)) {
             return Err("a secret must not contain NUL or line breaks".into());
         }
-        Ok(Secret { name: name.into(), value: value.into(), written_name: name.into(), ..Secret::empty() })
+        Ok(Secret {
+            name: name.into(),
+            value: value.into(),
+            written_name: name.into(),
+            ..Secret::empty()
+        })
     }
 }
 

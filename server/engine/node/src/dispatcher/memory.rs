@@ -41,13 +41,30 @@ impl Mode for Memory {
         let connection = &dispatcher.connections[handle];
         let identity = connection.identity.as_ref().expect("a welcomed client");
         let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
-        dispatcher.mode.batch.connect(connection.number, identity.client, label, prefix).expect("a valid run");
+        dispatcher
+            .mode
+            .batch
+            .connect(connection.number, identity.client, label, prefix)
+            .expect("a valid run");
     }
 
     fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64) {
-        let (connection, batch) = (&mut dispatcher.connections[handle], &mut dispatcher.mode.batch);
-        let (before, runs, may_share) = (connection.out.len(), batch.runs.len(), connection.may_share());
-        if !batch.feed(connection.number, may_share, data, &mut connection.rest, &mut connection.out) {
+        let (connection, batch) = (
+            &mut dispatcher.connections[handle],
+            &mut dispatcher.mode.batch,
+        );
+        let (before, runs, may_share) = (
+            connection.out.len(),
+            batch.runs.len(),
+            connection.may_share(),
+        );
+        if !batch.feed(
+            connection.number,
+            may_share,
+            data,
+            &mut connection.rest,
+            &mut connection.out,
+        ) {
             let refusal = frames::explain(&connection.rest, may_share);
             dispatcher.refuse(handle, refusal, now);
         } else if connection.out.len() > before {
@@ -60,11 +77,15 @@ impl Mode for Memory {
     }
 
     fn disconnected<S>(&mut self, connection: &Connection<S>) {
-        self.batch.push(connection.number, batch::DETACH, &[]).expect("a valid run");
+        self.batch
+            .push(connection.number, batch::DETACH, &[])
+            .expect("a valid run");
     }
 
     fn force_release(&mut self, key: &[u8], token: u64) -> bool {
-        self.batch.push(0, batch::FORCED, &[&token.to_be_bytes(), key]).is_ok()
+        self.batch
+            .push(0, batch::FORCED, &[&token.to_be_bytes(), key])
+            .is_ok()
     }
 }
 
@@ -74,7 +95,16 @@ impl<S> MemoryDispatcher<S> {
         let mut table = Table::new((unix_ms << 20).saturating_sub(1), limits.of_table());
         table.configure(limits.of_table(), now);
         table.report_slow_holds(limits.slow_hold_ms);
-        Dispatcher::with_mode(Memory { table, batch: Batch::default() }, Authority::STANDALONE, limits, secrets, log)
+        Dispatcher::with_mode(
+            Memory {
+                table,
+                batch: Batch::default(),
+            },
+            Authority::STANDALONE,
+            limits,
+            secrets,
+            log,
+        )
     }
 
     /// Run the timers and this turn's requests. Return when the next turn is due, or `NEVER`.
@@ -107,7 +137,11 @@ impl<S> MemoryDispatcher<S> {
         if self.limits.buffered_bytes.is_some() {
             let table = &mut self.mode.table;
             let excess = (table.held_keys as u64).saturating_sub(self.limits.held_keys);
-            table.limits = Limits { waiters: self.limits.waiters.saturating_sub(excess), ..self.limits }.of_table();
+            table.limits = Limits {
+                waiters: self.limits.waiters.saturating_sub(excess),
+                ..self.limits
+            }
+            .of_table();
         }
     }
 }

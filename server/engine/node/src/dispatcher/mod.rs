@@ -110,7 +110,13 @@ pub(crate) enum LastFrame {
 }
 
 impl<S, M: Mode> Dispatcher<S, M> {
-    pub(crate) fn with_mode(mode: M, authority: Authority, limits: Limits, secrets: Vec<Secret>, log: Logger) -> Self {
+    pub(crate) fn with_mode(
+        mode: M,
+        authority: Authority,
+        limits: Limits,
+        secrets: Vec<Secret>,
+        log: Logger,
+    ) -> Self {
         Dispatcher {
             mode,
             authority,
@@ -122,7 +128,11 @@ impl<S, M: Mode> Dispatcher<S, M> {
             handshakes: Vec::new(),
             has_input: |_| false,
             // Without a secret, clients authenticate with the empty one.
-            secrets: if secrets.is_empty() { vec![Secret::empty()] } else { secrets },
+            secrets: if secrets.is_empty() {
+                vec![Secret::empty()]
+            } else {
+                secrets
+            },
             clients: HashMap::new(),
             departures: Departures::default(),
             repeats: Repeats::default(),
@@ -156,10 +166,18 @@ impl<S, M: Mode> Dispatcher<S, M> {
     // Input
 
     /// Greet a new connection, and return its handle.
-    pub fn open(&mut self, socket: S, peer: String, transport: &'static str, entropy: Entropy, now: u64) -> u32 {
+    pub fn open(
+        &mut self,
+        socket: S,
+        peer: String,
+        transport: &'static str,
+        entropy: Entropy,
+        now: u64,
+    ) -> u32 {
         let (nonce, drawn) = entropy.split_at(NONCE_BYTES);
         let [delay, evicted] = [0, 4].map(|at| ticketing_table::wire::u32_at(drawn, at));
-        let delay_ms = AUTH_FAILED_DELAY_MS_MIN + delay % (AUTH_FAILED_DELAY_MS_MAX - AUTH_FAILED_DELAY_MS_MIN + 1);
+        let delay_ms = AUTH_FAILED_DELAY_MS_MIN
+            + delay % (AUTH_FAILED_DELAY_MS_MAX - AUTH_FAILED_DELAY_MS_MIN + 1);
         let greeting = frames::greeting(&self.authority, nonce);
         let handle = self.connections.add(Connection {
             socket,
@@ -232,17 +250,30 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.secrets = secrets;
         for handle in self.client_handles() {
             let connection = &mut self.connections[handle];
-            let Some(Identity { secret: used, .. }) = &mut connection.identity else { continue };
+            let Some(Identity { secret: used, .. }) = &mut connection.identity else {
+                continue;
+            };
             // As in a handshake, the last of several names for one secret counts.
-            let (level, reason, last_frame) = match self.secrets.iter().rfind(|secret| secret.value == used.value) {
-                None => (Level::Warning, "secret_removed", LastFrame::Bytes(Vec::new())),
-                Some(secret) if secret.prefix != used.prefix => (Level::Info, "access_changed", LastFrame::Farewell),
+            let (level, reason, last_frame) = match self
+                .secrets
+                .iter()
+                .rfind(|secret| secret.value == used.value)
+            {
+                None => (
+                    Level::Warning,
+                    "secret_removed",
+                    LastFrame::Bytes(Vec::new()),
+                ),
+                Some(secret) if secret.prefix != used.prefix => {
+                    (Level::Info, "access_changed", LastFrame::Farewell)
+                }
                 Some(secret) => {
                     used.clone_from(secret);
                     continue;
                 }
             };
-            self.log.limited(now, level, reason, "", || connection.fields());
+            self.log
+                .limited(now, level, reason, "", || connection.fields());
             self.end(handle, reason, last_frame, now);
         }
     }
@@ -293,18 +324,29 @@ impl<S, M: Mode> Dispatcher<S, M> {
             _ => Some(Level::Warning),
         };
         if let Some(level) = level {
-            self.log.limited(now, level, reason, &refusal.text, || [connection.fields(), more].concat());
+            self.log.limited(now, level, reason, &refusal.text, || {
+                [connection.fields(), more].concat()
+            });
         }
         self.end(handle, reason, LastFrame::Bytes(refusal.frame()), now);
     }
 
     /// Log a failed TLS handshake, and end its connection.
     pub fn tls_failed(&mut self, handle: u32, text: &str, now: u64) {
-        self.log.limited(now, Level::Warning, "tls_failed", text, || self.connections[handle].fields());
+        self.log
+            .limited(now, Level::Warning, "tls_failed", text, || {
+                self.connections[handle].fields()
+            });
         self.eof(handle, now);
     }
 
-    pub(crate) fn end(&mut self, handle: u32, reason: &'static str, last_frame: LastFrame, now: u64) {
+    pub(crate) fn end(
+        &mut self,
+        handle: u32,
+        reason: &'static str,
+        last_frame: LastFrame,
+        now: u64,
+    ) {
         let connection = &self.connections[handle];
         if connection.is_closing() {
             return;
@@ -313,14 +355,20 @@ impl<S, M: Mode> Dispatcher<S, M> {
         if let Some(identity) = &connection.identity {
             *self.counters.welcomed.entry(connection.kind()).or_default() -= 1;
             self.clients.remove(&identity.client);
-            self.departures.add(identity, &connection.peer, reason, self.limits.connections);
+            self.departures
+                .add(identity, &connection.peer, reason, self.limits.connections);
             self.mode.disconnected(connection);
             let fields = || [vec![("reason", Value::text(reason))], connection.fields()].concat();
-            self.log.limited(now, Level::Debug, "disconnected", "", fields);
+            self.log
+                .limited(now, Level::Debug, "disconnected", "", fields);
         } else {
             self.leave_handshakes(handle);
         }
-        self.ending.push(Ending { handle, last_frame, lingers: reason != "slow_reader" });
+        self.ending.push(Ending {
+            handle,
+            last_frame,
+            lingers: reason != "slow_reader",
+        });
         self.connections[handle].state = State::Ending;
         self.set_timer(handle, NEVER);
     }
@@ -339,9 +387,19 @@ impl<S, M: Mode> Dispatcher<S, M> {
         // The table lists the connections that sent requests first, and then those that got a key
         // from them. Starting at the end sends a grant before the reply to the release that caused it.
         let table = self.mode.table();
-        for link in table.dirty.iter().rev().map(|&link| &table.links[link]).filter(|link| !link.out.is_empty()) {
+        for link in table
+            .dirty
+            .iter()
+            .rev()
+            .map(|&link| &table.links[link])
+            .filter(|link| !link.out.is_empty())
+        {
             let handle = link.number as u32;
-            if self.connections.get(handle).is_some_and(|it| it.number == link.number && !it.has_said_all()) {
+            if self
+                .connections
+                .get(handle)
+                .is_some_and(|it| it.number == link.number && !it.has_said_all())
+            {
                 let connection = &mut self.connections[handle];
                 connection.out.extend_from_slice(&link.out);
                 answered(connection);
@@ -355,7 +413,11 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Give the connections that have ended their last frames, unless replies are still to come.
     pub(crate) fn finish_endings(&mut self, now: u64) {
         for ending in take(&mut self.ending) {
-            let Ending { handle, last_frame, lingers } = &ending;
+            let Ending {
+                handle,
+                last_frame,
+                lingers,
+            } = &ending;
             let connection = &mut self.connections[*handle];
             if *lingers && self.mode.is_owed_replies(connection) {
                 self.ending.push(ending);
@@ -363,10 +425,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
             }
             match last_frame {
                 LastFrame::Bytes(frame) => connection.out.extend(frame),
-                LastFrame::Farewell => connection.out.extend(frames::leader(&self.authority.leader)),
+                LastFrame::Farewell => connection
+                    .out
+                    .extend(frames::leader(&self.authority.leader)),
             }
-            connection.state =
-                if *lingers { State::Lingering { until_ns: now + ns(DRAIN_TIMEOUT_MS) } } else { State::Closed };
+            connection.state = if *lingers {
+                State::Lingering {
+                    until_ns: now + ns(DRAIN_TIMEOUT_MS),
+                }
+            } else {
+                State::Closed
+            };
             self.set_timer(*handle, now + ns(CLOSING_LINGER_MS));
             self.announce(*handle);
         }
@@ -414,7 +483,10 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     pub(crate) fn run_timers(&mut self, now: u64) {
         for _ in 0..TIMERS_PER_TURN {
-            let Some(&(_, handle)) = self.timers.first().filter(|&&(due_ns, _)| due_ns <= now) else { break };
+            let Some(&(_, handle)) = self.timers.first().filter(|&&(due_ns, _)| due_ns <= now)
+            else {
+                break;
+            };
             self.on_timer(handle, now);
         }
     }
@@ -448,7 +520,12 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     /// Return when to look at a connection again, if its client hasn't used up its time.
     fn time_left_until(&self, handle: u32, now: u64) -> Option<u64> {
-        let Connection { state, heard_ns, socket, .. } = &self.connections[handle];
+        let Connection {
+            state,
+            heard_ns,
+            socket,
+            ..
+        } = &self.connections[handle];
         let allowed_ns = match state {
             State::Greeted => ns(HANDSHAKE_TIMEOUT_MS),
             State::Open => self.silence_ns(),
@@ -470,20 +547,42 @@ impl<S, M: Mode> Dispatcher<S, M> {
         if let Some(due_ns) = self.time_left_until(handle, now) {
             return self.set_timer(handle, due_ns);
         }
-        let Connection { state, is_blocked, .. } = self.connections[handle];
+        let Connection {
+            state, is_blocked, ..
+        } = self.connections[handle];
         let (code, text) = match state {
-            State::Greeted => (ERROR_HANDSHAKE_TIMEOUT, format!("no hello after {} s", HANDSHAKE_TIMEOUT_MS / 1000)),
-            State::Denied if self.secrets.first().is_some_and(|secret| secret.value.is_empty()) => {
-                (ERROR_AUTH_FAILED, "mac: the client uses a secret, but this server has none".into())
+            State::Greeted => (
+                ERROR_HANDSHAKE_TIMEOUT,
+                format!("no hello after {} s", HANDSHAKE_TIMEOUT_MS / 1000),
+            ),
+            State::Denied
+                if self
+                    .secrets
+                    .first()
+                    .is_some_and(|secret| secret.value.is_empty()) =>
+            {
+                (
+                    ERROR_AUTH_FAILED,
+                    "mac: the client uses a secret, but this server has none".into(),
+                )
             }
-            State::Denied => (ERROR_AUTH_FAILED, "mac matches none of the server's secrets".into()),
+            State::Denied => (
+                ERROR_AUTH_FAILED,
+                "mac matches none of the server's secrets".into(),
+            ),
             State::Paused => {
                 let (limit, seconds) = (self.limits.unsent_bytes, SLOW_READER_TIMEOUT_MS / 1000);
-                (ERROR_SLOW_READER, format!("more than {limit} bytes were not read for {seconds} s"))
+                (
+                    ERROR_SLOW_READER,
+                    format!("more than {limit} bytes were not read for {seconds} s"),
+                )
             }
             State::Open => {
                 let (silent_s, keepalive_s) = (self.silence_ns() / SECOND, self.limits.keepalive_s);
-                (ERROR_IDLE_TIMEOUT, format!("nothing received for {silent_s} s; send a ping every {keepalive_s} s"))
+                (
+                    ERROR_IDLE_TIMEOUT,
+                    format!("nothing received for {silent_s} s; send a ping every {keepalive_s} s"),
+                )
             }
             State::Lingering { until_ns } if !is_blocked || now >= until_ns => {
                 self.connections[handle].state = State::Closed;

@@ -39,12 +39,27 @@ impl Repeats {
             }
         }
         let mut fields = rate_limit()?;
-        let last = self.lines.insert(subject, Line { logged_ns: now, held_ns, repeats: 0 });
-        if let Some(Line { repeats: repeats @ 1.., .. }) = last {
+        let last = self.lines.insert(
+            subject,
+            Line {
+                logged_ns: now,
+                held_ns,
+                repeats: 0,
+            },
+        );
+        if let Some(Line {
+            repeats: repeats @ 1..,
+            ..
+        }) = last
+        {
             fields.insert(0, ("repeats", Value::plain(repeats)));
         }
         if self.lines.len() > REMEMBERED_MAX {
-            let (&oldest, _) = self.lines.iter().min_by_key(|(_, line)| line.logged_ns).expect("a remembered line");
+            let (&oldest, _) = self
+                .lines
+                .iter()
+                .min_by_key(|(_, line)| line.logged_ns)
+                .expect("a remembered line");
             self.lines.remove(&oldest);
         }
         Some(fields)
@@ -83,8 +98,14 @@ mod tests {
     fn the_oldest_line_is_forgotten() {
         let repeats = &mut Repeats::default();
         for subject in 0..=REMEMBERED_MAX as u64 {
-            assert_eq!([subject; 2].map(|now_s| log(repeats, subject, 10, now_s)), [Some(0), None]);
+            assert_eq!(
+                [subject; 2].map(|now_s| log(repeats, subject, 10, now_s)),
+                [Some(0), None]
+            );
         }
-        assert_eq!([1, 0].map(|subject| log(repeats, subject, 10, 1_000)), [Some(1), Some(0)]);
+        assert_eq!(
+            [1, 0].map(|subject| log(repeats, subject, 10, 1_000)),
+            [Some(1), Some(0)]
+        );
     }
 }

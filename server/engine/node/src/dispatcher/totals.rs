@@ -24,11 +24,19 @@ impl Totals {
         Totals {
             results: from_fn(|op| minus(&counts.results[op], &baseline.results[op])),
             ended: minus(&counts.ended, &baseline.ended),
-            waits: from_fn(|result| histogram_minus(&counts.waits[result], &baseline.waits[result])),
+            waits: from_fn(|result| {
+                histogram_minus(&counts.waits[result], &baseline.waits[result])
+            }),
             hold: histogram_minus(&counts.hold, &baseline.hold),
-            grants: table.last_token.wrapping_add(1).wrapping_sub(table.first_token).wrapping_sub(baseline.grants),
+            grants: table
+                .last_token
+                .wrapping_add(1)
+                .wrapping_sub(table.first_token)
+                .wrapping_sub(baseline.grants),
             handoffs: counts.handoffs.wrapping_sub(baseline.handoffs),
-            leases_too_long: counts.leases_too_long.wrapping_sub(baseline.leases_too_long),
+            leases_too_long: counts
+                .leases_too_long
+                .wrapping_sub(baseline.leases_too_long),
             forbidden: counts.forbidden.wrapping_sub(baseline.forbidden),
         }
     }
@@ -43,5 +51,8 @@ fn minus<const N: usize>(counts: &[u64; N], baseline: &[u64; N]) -> [u64; N] {
 }
 
 fn histogram_minus(of: &Histogram, baseline: &Histogram) -> Histogram {
-    Histogram { counts: minus(&of.counts, &baseline.counts), sum_ns: of.sum_ns.wrapping_sub(baseline.sum_ns) }
+    Histogram {
+        counts: minus(&of.counts, &baseline.counts),
+        sum_ns: of.sum_ns.wrapping_sub(baseline.sum_ns),
+    }
 }

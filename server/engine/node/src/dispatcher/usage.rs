@@ -21,7 +21,11 @@ impl<S, M: Mode> Dispatcher<S, M> {
     pub fn connections_by_secret(&self) -> Usage<'_> {
         let named = self.secrets.iter().filter(|secret| !secret.name.is_empty());
         let mut usage: Usage = named.map(|secret| (secret.name.as_str(), 0)).collect();
-        for name in self.clients.values().filter_map(|&handle| self.connections[handle].secret_name()) {
+        for name in self
+            .clients
+            .values()
+            .filter_map(|&handle| self.connections[handle].secret_name())
+        {
             usage.entry(name).and_modify(|count| *count += 1);
         }
         usage
@@ -40,20 +44,30 @@ impl<S, M: Mode> Dispatcher<S, M> {
             "held_keys" => {
                 let step = step_for(self.table().tickets.len());
                 self.count(
-                    self.table().tickets.sample(step).map(|it| (it.client, &it.keys, step * it.keys.cells().len())),
+                    self.table()
+                        .tickets
+                        .sample(step)
+                        .map(|it| (it.client, &it.keys, step * it.keys.cells().len())),
                 )
             }
             "waiters" => self.count_waiters(|_| true),
             "waiters_per_key" => self.count_longest_queue()?,
             _ => return None,
         };
-        usage.into_iter().filter(|&(_, count)| count > 0).min_by_key(|&(name, count)| (Reverse(count), name))
+        usage
+            .into_iter()
+            .filter(|&(_, count)| count > 0)
+            .min_by_key(|&(name, count)| (Reverse(count), name))
     }
 
     fn count_waiters(&self, counts: impl Fn(&Names) -> bool) -> Usage<'_> {
         let step = step_for(self.table().waiters.len());
         self.count(
-            self.table().waiters.sample(step).filter(|it| counts(&it.keys)).map(|it| (it.client, &it.keys, step)),
+            self.table()
+                .waiters
+                .sample(step)
+                .filter(|it| counts(&it.keys))
+                .map(|it| (it.client, &it.keys, step)),
         )
     }
 
@@ -62,10 +76,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
         let (number, queue) = table.queues.iter().max_by_key(|(_, queue)| queue.len())?;
         if queue.detached > 0 {
             // A queue lists only its attached waiters.
-            return Some(self.count_waiters(|keys| keys.cells().iter().any(|&cell| table.keys[cell].queue == number)));
+            return Some(self.count_waiters(|keys| {
+                keys.cells()
+                    .iter()
+                    .any(|&cell| table.keys[cell].queue == number)
+            }));
         }
         let step = step_for(queue.len());
-        let waiters = queue.attached_after(0).step_by(step).map(|waiter| &table.waiters[waiter]);
+        let waiters = queue
+            .attached_after(0)
+            .step_by(step)
+            .map(|waiter| &table.waiters[waiter]);
         Some(self.count(waiters.map(|it| (it.client, &it.keys, step))))
     }
 
@@ -76,9 +97,15 @@ impl<S, M: Mode> Dispatcher<S, M> {
         for (client, keys, weight) in items {
             let by_prefix = || {
                 let key = self.table().keys.bytes(keys.cells()[0]);
-                let prefixes = self.secrets.iter().filter_map(|it| Some((it.prefix.as_ref()?, it.name.as_str())));
-                let matching = prefixes.filter(|(prefix, _)| !prefix.is_empty() && key.starts_with(prefix));
-                matching.min_by_key(|&(prefix, name)| (Reverse(prefix.len()), name)).map(|(_, name)| name)
+                let prefixes = self
+                    .secrets
+                    .iter()
+                    .filter_map(|it| Some((it.prefix.as_ref()?, it.name.as_str())));
+                let matching =
+                    prefixes.filter(|(prefix, _)| !prefix.is_empty() && key.starts_with(prefix));
+                matching
+                    .min_by_key(|&(prefix, name)| (Reverse(prefix.len()), name))
+                    .map(|(_, name)| name)
             };
             if let Some(name) = self.secret_of_client(client).or_else(by_prefix) {
                 *usage.entry(name).or_default() += weight;

@@ -28,16 +28,30 @@ impl Copies {
     /// Record an authenticated answer to a question from `asked_ns`. Return whether the sender's node is
     /// known to have run in two processes.
     pub fn answered(&mut self, card: &Card, asked_ns: u64, now: u64) -> bool {
-        let (processes, node_id, run) =
-            (self.by_slot.entry(card.hello.slot).or_default(), card.hello.node_id, card.run);
-        let own = match processes.iter().position(|it| (it.node_id, it.run) == (node_id, run)) {
+        let (processes, node_id, run) = (
+            self.by_slot.entry(card.hello.slot).or_default(),
+            card.hello.node_id,
+            card.run,
+        );
+        let own = match processes
+            .iter()
+            .position(|it| (it.node_id, it.run) == (node_id, run))
+        {
             Some(place) => processes.remove(place),
-            None => Process { node_id, run, first_ns: now, rival_ns: None },
+            None => Process {
+                node_id,
+                run,
+                first_ns: now,
+                rival_ns: None,
+            },
         };
         if own.rival_ns.is_some_and(|rival_ns| rival_ns < asked_ns) {
             self.copied.insert(node_id);
         }
-        for other in processes.iter_mut().filter(|other| other.node_id == node_id && other.first_ns < asked_ns) {
+        for other in processes
+            .iter_mut()
+            .filter(|other| other.node_id == node_id && other.first_ns < asked_ns)
+        {
             other.rival_ns.get_or_insert(now);
         }
         processes.push(own);

@@ -5,8 +5,8 @@ use crate::fields::{crc32, Fields};
 use crate::formats_gen::*;
 use crate::raft::configuration::{decode_members, encode_members, Configuration};
 use crate::raft::messages::{
-    Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot, Message, Snapshot, VoteReply,
-    VoteRequest,
+    Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot, Message,
+    Snapshot, VoteReply, VoteRequest,
 };
 
 /// An idle reader gives back a buffer that is larger than this.
@@ -39,13 +39,22 @@ fn put_with(out: &mut Vec<u8>, kind: u8, body: impl FnOnce(&mut Vec<u8>)) {
     out.push(kind);
     body(out);
     let (header, checked) = out[begin..].split_at_mut(FRAME_HEADER_HEAD_BYTES);
-    assert!(checked.len() <= FRAME_BYTES_MAX, "a frame can have at most {FRAME_BYTES_MAX} bytes");
-    header.copy_from_slice([checked.len() as u32, crc32(checked, 0)].map(u32::to_be_bytes).as_flattened());
+    assert!(
+        checked.len() <= FRAME_BYTES_MAX,
+        "a frame can have at most {FRAME_BYTES_MAX} bytes"
+    );
+    header.copy_from_slice(
+        [checked.len() as u32, crc32(checked, 0)]
+            .map(u32::to_be_bytes)
+            .as_flattened(),
+    );
 }
 
 /// Add a frame to `out`, with `parts` as its body.
 pub fn put(out: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
-    put_with(out, kind, |out| parts.iter().for_each(|part| out.extend_from_slice(part)));
+    put_with(out, kind, |out| {
+        parts.iter().for_each(|part| out.extend_from_slice(part))
+    });
 }
 
 pub fn frame(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
@@ -64,7 +73,11 @@ pub struct FrameReader {
 
 impl Default for FrameReader {
     fn default() -> Self {
-        FrameReader { bytes_max: HANDSHAKE_FRAME_BYTES_MAX, data: Vec::new(), at: 0 }
+        FrameReader {
+            bytes_max: HANDSHAKE_FRAME_BYTES_MAX,
+            data: Vec::new(),
+            at: 0,
+        }
     }
 }
 
@@ -90,16 +103,26 @@ impl FrameReader {
     /// Return the next frame, or None if it isn't complete yet.
     pub fn next_frame(&mut self) -> Result<Option<Frame<'_>>, BadFrame> {
         let mut fields = Fields(&self.data[self.at..]);
-        let Some((length, crc)) = fields.size().zip(fields.u32()) else { return Ok(None) };
+        let Some((length, crc)) = fields.size().zip(fields.u32()) else {
+            return Ok(None);
+        };
         if !(1..=self.bytes_max).contains(&length) {
-            return Err(BadFrame(format!("a frame must have 1 to {} bytes (got {length})", self.bytes_max)));
+            return Err(BadFrame(format!(
+                "a frame must have 1 to {} bytes (got {length})",
+                self.bytes_max
+            )));
         }
-        let Some(checked) = fields.take(length) else { return Ok(None) };
+        let Some(checked) = fields.take(length) else {
+            return Ok(None);
+        };
         if crc32(checked, 0) != crc {
             return Err(BadFrame("the CRC of a frame is wrong".into()));
         }
         self.at += FRAME_HEADER_HEAD_BYTES + length;
-        Ok(Some(Frame { kind: checked[0], body: &checked[1..] }))
+        Ok(Some(Frame {
+            kind: checked[0],
+            body: &checked[1..],
+        }))
     }
 }
 
@@ -114,7 +137,9 @@ trait Put {
 
 impl Put for Vec<u8> {
     fn numbers(&mut self, numbers: &[u64]) -> &mut Self {
-        numbers.iter().fold(self, |out, number| out.bytes(&number.to_be_bytes()))
+        numbers
+            .iter()
+            .fold(self, |out, number| out.bytes(&number.to_be_bytes()))
     }
 
     fn flag(&mut self, flag: bool) -> &mut Self {
@@ -135,15 +160,30 @@ pub fn encode(out: &mut Vec<u8>, message: &Message) {
         Body::Append(it) => put_with(out, FRAME_APPEND, |out| {
             out.numbers(&[term, it.prev_index, it.prev_term, it.commit, it.round]);
             out.bytes(&(it.entries.len() as u32).to_be_bytes());
-            for Entry { term, kind, stamp, payload, .. } in &it.entries {
+            for Entry {
+                term,
+                kind,
+                stamp,
+                payload,
+                ..
+            } in &it.entries
+            {
                 out.numbers(&[*term]).bytes(&[*kind]).numbers(&[*stamp]);
-                out.bytes(&(payload.length() as u32).to_be_bytes()).bytes(payload.bytes());
+                out.bytes(&(payload.length() as u32).to_be_bytes())
+                    .bytes(payload.bytes());
             }
         }),
         Body::AppendReply(it) => put_with(out, FRAME_APPEND_REPLY, |out| {
-            out.numbers(&[term]).flag(it.accepted).numbers(&[it.index, it.hint_index, it.hint_term, it.round]);
+            out.numbers(&[term]).flag(it.accepted).numbers(&[
+                it.index,
+                it.hint_index,
+                it.hint_term,
+                it.round,
+            ]);
         }),
-        Body::Heartbeat(it) => put_with(out, FRAME_HEARTBEAT, |out| _ = out.numbers(&[term, it.commit, it.round])),
+        Body::Heartbeat(it) => put_with(out, FRAME_HEARTBEAT, |out| {
+            _ = out.numbers(&[term, it.commit, it.round])
+        }),
         Body::HeartbeatReply(it) => put_with(out, FRAME_HEARTBEAT_REPLY, |out| {
             out.numbers(&[term, it.round]);
             if let Some(received) = it.received {
@@ -156,10 +196,15 @@ pub fn encode(out: &mut Vec<u8>, message: &Message) {
             }
         }),
         Body::VoteRequest(it) => put_with(out, FRAME_VOTE_REQUEST, |out| {
-            out.numbers(&[term]).flag(it.pre).numbers(&[it.last_index, it.last_term]).flag(it.transfer);
+            out.numbers(&[term])
+                .flag(it.pre)
+                .numbers(&[it.last_index, it.last_term])
+                .flag(it.transfer);
         }),
         Body::VoteReply(it) => put_with(out, FRAME_VOTE_REPLY, |out| {
-            out.numbers(&[term, it.campaign]).flag(it.pre).flag(it.granted);
+            out.numbers(&[term, it.campaign])
+                .flag(it.pre)
+                .flag(it.granted);
         }),
         Body::TimeoutNow => put(out, FRAME_TIMEOUT_NOW, &[&term.to_be_bytes()]),
         Body::Reverted => put(out, FRAME_PING, &[&term.to_be_bytes()]),
@@ -169,14 +214,23 @@ pub fn encode(out: &mut Vec<u8>, message: &Message) {
 
 pub fn encode_found(out: &mut Vec<u8>, Found { entry, .. }: &Found) {
     put_with(out, FRAME_FOUND, |out| {
-        out.numbers(&[entry.index, entry.term]).bytes(&[entry.kind]).numbers(&[entry.stamp]);
+        out.numbers(&[entry.index, entry.term])
+            .bytes(&[entry.kind])
+            .numbers(&[entry.stamp]);
         out.bytes(entry.payload.bytes());
     });
 }
 
 /// Add the frame that starts the transfer of a snapshot, whose file has `size` bytes.
 pub fn encode_snapshot(out: &mut Vec<u8>, term: u64, offer: &InstallSnapshot, size: u64) {
-    let (meta, Configuration { cluster_id, members, slots }) = (&offer.snapshot, &offer.snapshot.configuration);
+    let (
+        meta,
+        Configuration {
+            cluster_id,
+            members,
+            slots,
+        },
+    ) = (&offer.snapshot, &offer.snapshot.configuration);
     put_with(out, FRAME_SNAPSHOT, |out| {
         out.numbers(&[term, offer.round, size, meta.index, meta.term, meta.stamp]);
         out.bytes(&[cluster_id.len(), *slots, members.len()].map(|count| count as u8));
@@ -189,13 +243,23 @@ pub fn encode_snapshot(out: &mut Vec<u8>, term: u64, offer: &InstallSnapshot, si
 /// Decode a frame from `sender`.
 pub fn decode(Frame { kind, body }: Frame, sender: u64, to: u64) -> Result<Decoded, BadFrame> {
     let mut fields = Fields(body);
-    let message = |(term, body)| Message { sender, to, term, body };
+    let message = |(term, body)| Message {
+        sender,
+        to,
+        term,
+        body,
+    };
     let decoded = match kind {
-        FRAME_FOUND => decode_found(&mut fields).map(|entry| Decoded::Found(Found { sender, to, entry })),
-        FRAME_SNAPSHOT => decode_snapshot(&mut fields).map(|(it, size)| Decoded::Incoming(message(it), size)),
-        FRAME_PING | FRAME_APPEND..=FRAME_TIMEOUT_NOW => {
-            fields.u64().zip(decode_body(kind, &mut fields)).map(|it| Decoded::Raft(message(it)))
+        FRAME_FOUND => {
+            decode_found(&mut fields).map(|entry| Decoded::Found(Found { sender, to, entry }))
         }
+        FRAME_SNAPSHOT => {
+            decode_snapshot(&mut fields).map(|(it, size)| Decoded::Incoming(message(it), size))
+        }
+        FRAME_PING | FRAME_APPEND..=FRAME_TIMEOUT_NOW => fields
+            .u64()
+            .zip(decode_body(kind, &mut fields))
+            .map(|it| Decoded::Raft(message(it))),
         _ => return Err(BadFrame(format!("unknown kind of frame: {kind}"))),
     };
     let problem = match decoded {
@@ -203,7 +267,9 @@ pub fn decode(Frame { kind, body }: Frame, sender: u64, to: u64) -> Result<Decod
         Some(_) => "there is data after its last field",
         None => "a field is cut short or impossible",
     };
-    Err(BadFrame(format!("a frame of kind {kind} is damaged: {problem}")))
+    Err(BadFrame(format!(
+        "a frame of kind {kind} is damaged: {problem}"
+    )))
 }
 
 /// Decode what follows the term.
@@ -217,9 +283,15 @@ fn decode_body(kind: u8, it: &mut Fields) -> Option<Body> {
             hint_term: it.u64()?,
             round: it.u64()?,
         }),
-        FRAME_HEARTBEAT => Body::Heartbeat(Heartbeat { commit: it.u64()?, round: it.u64()? }),
+        FRAME_HEARTBEAT => Body::Heartbeat(Heartbeat {
+            commit: it.u64()?,
+            round: it.u64()?,
+        }),
         FRAME_HEARTBEAT_REPLY => {
-            let mut reply = HeartbeatReply { round: it.u64()?, ..HeartbeatReply::default() };
+            let mut reply = HeartbeatReply {
+                round: it.u64()?,
+                ..HeartbeatReply::default()
+            };
             if !it.0.is_empty() {
                 (reply.received, reply.has_given_way) = (Some(it.u64()?), it.bool()?);
                 reply.is_receiving = it.bool().unwrap_or(false);
@@ -235,33 +307,74 @@ fn decode_body(kind: u8, it: &mut Fields) -> Option<Body> {
             last_term: it.u64()?,
             transfer: it.bool()?,
         }),
-        FRAME_VOTE_REPLY => Body::VoteReply(VoteReply { campaign: it.u64()?, pre: it.bool()?, granted: it.bool()? }),
+        FRAME_VOTE_REPLY => Body::VoteReply(VoteReply {
+            campaign: it.u64()?,
+            pre: it.bool()?,
+            granted: it.bool()?,
+        }),
         FRAME_TIMEOUT_NOW => Body::TimeoutNow,
         _ => Body::Reverted,
     })
 }
 
 fn decode_append(it: &mut Fields) -> Option<Append> {
-    let (prev_index, prev_term, commit, round, count) = (it.u64()?, it.u64()?, it.u64()?, it.u64()?, it.u32()?);
+    let (prev_index, prev_term, commit, round, count) =
+        (it.u64()?, it.u64()?, it.u64()?, it.u64()?, it.u32()?);
     let entry = |place: u32| {
         let (term, kind, stamp, length) = (it.u64()?, it.u8()?, it.u64()?, it.size()?);
         let index = prev_index.checked_add(u64::from(place) + 1)?;
-        Some(Entry { index, term, kind, stamp, payload: it.take(length)?.to_vec().into() })
+        Some(Entry {
+            index,
+            term,
+            kind,
+            stamp,
+            payload: it.take(length)?.to_vec().into(),
+        })
     };
-    Some(Append { prev_index, prev_term, entries: (0..count).map(entry).collect::<Option<_>>()?, commit, round })
+    Some(Append {
+        prev_index,
+        prev_term,
+        entries: (0..count).map(entry).collect::<Option<_>>()?,
+        commit,
+        round,
+    })
 }
 
 fn decode_found(it: &mut Fields) -> Option<Entry> {
     let (index, term, kind, stamp) = (it.u64()?, it.u64()?, it.u8()?, it.u64()?);
-    Some(Entry { index, term, kind, stamp, payload: std::mem::take(&mut it.0).to_vec().into() })
+    Some(Entry {
+        index,
+        term,
+        kind,
+        stamp,
+        payload: std::mem::take(&mut it.0).to_vec().into(),
+    })
 }
 
 fn decode_snapshot(it: &mut Fields) -> Option<((u64, Body), u64)> {
     let (leader_term, round, size) = (it.u64()?, it.u64()?, it.u64()?);
     let (index, term, stamp) = (it.u64()?, it.u64()?, it.u64()?);
     let [id_bytes, slots, count] = it.array()?.map(usize::from);
-    let cluster_id = it.take(id_bytes).filter(|id| matches!(id.len(), 0 | CLUSTER_ID_BYTES))?.into();
+    let cluster_id = it
+        .take(id_bytes)
+        .filter(|id| matches!(id.len(), 0 | CLUSTER_ID_BYTES))?
+        .into();
     let members = decode_members(it.take(count * MEMBER_HEAD_BYTES)?);
-    let snapshot = Snapshot { index, term, stamp, configuration: Configuration { cluster_id, members, slots } };
-    Some(((leader_term, Body::InstallSnapshot(InstallSnapshot { snapshot, round })), size))
+    let snapshot = Snapshot {
+        index,
+        term,
+        stamp,
+        configuration: Configuration {
+            cluster_id,
+            members,
+            slots,
+        },
+    };
+    Some((
+        (
+            leader_term,
+            Body::InstallSnapshot(InstallSnapshot { snapshot, round }),
+        ),
+        size,
+    ))
 }

@@ -26,7 +26,14 @@ pub struct Handshake {
 impl Handshake {
     /// Start as the dialer if `own` has a wanted slot. The dialer authenticates with the first secret.
     pub fn new(opening: Opening, own: Card, secrets: Vec<Vec<u8>>) -> Self {
-        Handshake { opening, own, peer: None, secrets, is_proven: false, transcript: Vec::new() }
+        Handshake {
+            opening,
+            own,
+            peer: None,
+            secrets,
+            is_proven: false,
+            transcript: Vec::new(),
+        }
     }
 
     pub fn is_dialer(&self) -> bool {
@@ -52,8 +59,12 @@ impl Handshake {
         match kind {
             FRAME_REFUSED => Err(PeerRefused::by_peer(body)),
             FRAME_HELLO if self.transcript.is_empty() => self.on_hello(body),
-            FRAME_PROOF if !self.transcript.is_empty() && self.peer.is_none() => self.on_proof(body),
-            _ => Err(PeerRefused::no_peer(&format!("a frame of kind {kind} came before the proof"))),
+            FRAME_PROOF if !self.transcript.is_empty() && self.peer.is_none() => {
+                self.on_proof(body)
+            }
+            _ => Err(PeerRefused::no_peer(&format!(
+                "a frame of kind {kind} came before the proof"
+            ))),
         }
     }
 
@@ -62,14 +73,17 @@ impl Handshake {
     }
 
     fn on_hello(&mut self, body: &[u8]) -> Result<Vec<u8>, PeerRefused> {
-        let (Opening { channel, pair, .. }, theirs) = (Opening::decode(body)?, frame(FRAME_HELLO, &[body]));
+        let (Opening { channel, pair, .. }, theirs) =
+            (Opening::decode(body)?, frame(FRAME_HELLO, &[body]));
         if !self.is_dialer() {
             (self.opening.channel, self.opening.pair) = (channel, pair);
             self.transcript = [theirs, self.hello()].concat();
             return Ok(self.hello());
         }
         if (channel, pair) != (self.opening.channel, self.opening.pair) {
-            return Err(PeerRefused::no_peer("the peer's answer belongs to another connection"));
+            return Err(PeerRefused::no_peer(
+                "the peer's answer belongs to another connection",
+            ));
         }
         self.transcript = [self.hello(), theirs].concat();
         Ok(self.prove(&[]))
@@ -80,28 +94,54 @@ impl Handshake {
         // The listener accepts any of its secrets, and replies with the one that matched.
         let candidates = &self.secrets[..if is_dialer { 1 } else { self.secrets.len() }];
         let covered = self.covered(card, !is_dialer);
-        let Some(secret) = candidates.iter().find(|secret| hmac::verify(&key(secret), &covered, mac).is_ok()) else {
+        let Some(secret) = candidates
+            .iter()
+            .find(|secret| hmac::verify(&key(secret), &covered, mac).is_ok())
+        else {
             return Err(PeerRefused::told("wrong_secret", SECRETS_DIFFER.into()));
         };
         if !std::mem::replace(&mut self.is_proven, true) {
             self.secrets = vec![secret.clone()];
-            return Ok(self.prove(&if is_dialer { self.own.encode() } else { Vec::new() }));
+            return Ok(self.prove(&if is_dialer {
+                self.own.encode()
+            } else {
+                Vec::new()
+            }));
         }
-        let answer = if is_dialer { Vec::new() } else { self.prove(&self.own.encode()) };
+        let answer = if is_dialer {
+            Vec::new()
+        } else {
+            self.prove(&self.own.encode())
+        };
         match self.own.refusal(self.peer.insert(Card::decode(card)?)) {
             // The peer gets this node's identity too, so that it can detect the same mismatch.
-            Some(refused) => Err(PeerRefused { last_bytes: [answer, refused.last_bytes].concat(), ..refused }),
+            Some(refused) => Err(PeerRefused {
+                last_bytes: [answer, refused.last_bytes].concat(),
+                ..refused
+            }),
             None => Ok(answer),
         }
     }
 
     fn prove(&self, card: &[u8]) -> Vec<u8> {
-        let mac = hmac::sign(&key(&self.secrets[0]), &self.covered(card, self.is_dialer()));
+        let mac = hmac::sign(
+            &key(&self.secrets[0]),
+            &self.covered(card, self.is_dialer()),
+        );
         frame(FRAME_PROOF, &[mac.as_ref(), card])
     }
 
     fn covered(&self, card: &[u8], is_dialer: bool) -> Vec<u8> {
-        [if is_dialer { DIALER_CONTEXT } else { LISTENER_CONTEXT }, &self.transcript, card].concat()
+        [
+            if is_dialer {
+                DIALER_CONTEXT
+            } else {
+                LISTENER_CONTEXT
+            },
+            &self.transcript,
+            card,
+        ]
+        .concat()
     }
 }
 

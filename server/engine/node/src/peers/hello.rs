@@ -25,17 +25,32 @@ pub struct PeerRefused {
 impl PeerRefused {
     /// Return a refusal whose text the peer is told.
     pub fn told(reason: &'static str, text: String) -> Self {
-        PeerRefused { reason, last_bytes: frame(FRAME_REFUSED, &[text.as_bytes()]), text }
+        PeerRefused {
+            reason,
+            last_bytes: frame(FRAME_REFUSED, &[text.as_bytes()]),
+            text,
+        }
     }
 
     pub fn no_peer(text: &str) -> Self {
-        PeerRefused { reason: "no_peer", text: text.into(), last_bytes: Vec::new() }
+        PeerRefused {
+            reason: "no_peer",
+            text: text.into(),
+            last_bytes: Vec::new(),
+        }
     }
 
     /// Return the refusal in the body of a `refused` frame.
     pub fn by_peer(body: &[u8]) -> Self {
-        let text = format!("the peer rejected this node: {}", String::from_utf8_lossy(body));
-        PeerRefused { reason: "refused", text, last_bytes: Vec::new() }
+        let text = format!(
+            "the peer rejected this node: {}",
+            String::from_utf8_lossy(body)
+        );
+        PeerRefused {
+            reason: "refused",
+            text,
+            last_bytes: Vec::new(),
+        }
     }
 }
 
@@ -50,20 +65,41 @@ pub struct Opening {
 
 impl Opening {
     pub fn encode(&self) -> Vec<u8> {
-        [PEER_MAGIC, &[PEER_VERSION, PEER_VERSION, self.channel], &self.pair.to_be_bytes(), &self.nonce].concat()
+        [
+            PEER_MAGIC,
+            &[PEER_VERSION, PEER_VERSION, self.channel],
+            &self.pair.to_be_bytes(),
+            &self.nonce,
+        ]
+        .concat()
     }
 
     pub fn decode(body: &[u8]) -> Result<Self, PeerRefused> {
         let mut fields = Fields(body.strip_prefix(PEER_MAGIC).unwrap_or_default());
-        let [low, high] = fields.array().ok_or_else(|| PeerRefused::no_peer(NOT_A_NODE))?;
+        let [low, high] = fields
+            .array()
+            .ok_or_else(|| PeerRefused::no_peer(NOT_A_NODE))?;
         if !(low..=high).contains(&PEER_VERSION) {
             let text =
                 format!("the peer supports versions {low} to {high}, this node {PEER_VERSION} to {PEER_VERSION}");
             return Err(PeerRefused::told("version", text));
         }
-        let mut read = || Some(Opening { channel: fields.u8()?, pair: fields.u64()?, nonce: fields.array()? });
+        let mut read = || {
+            Some(Opening {
+                channel: fields.u8()?,
+                pair: fields.u64()?,
+                nonce: fields.array()?,
+            })
+        };
         match read() {
-            Some(opening) if matches!(opening.channel, CHANNEL_CONTROL | CHANNEL_BULK | CHANNEL_RELAY) => Ok(opening),
+            Some(opening)
+                if matches!(
+                    opening.channel,
+                    CHANNEL_CONTROL | CHANNEL_BULK | CHANNEL_RELAY
+                ) =>
+            {
+                Ok(opening)
+            }
             Some(_) => Err(PeerRefused::no_peer("a hello was damaged")),
             None => Err(PeerRefused::no_peer("a hello was cut short")),
         }
@@ -89,30 +125,71 @@ pub struct Card {
 
 impl Card {
     pub fn encode(&self) -> Vec<u8> {
-        let PeerHello { node_id, slot, cluster_id, is_empty, client_address, versions, extras } = &self.hello;
+        let PeerHello {
+            node_id,
+            slot,
+            cluster_id,
+            is_empty,
+            client_address,
+            versions,
+            extras,
+        } = &self.hello;
         let mut card = [*node_id, self.run].map(u64::to_be_bytes).concat();
-        card.extend([*slot, self.slots, self.wanted_slot, (*is_empty).into(), versions.0, versions.1]);
-        let length = |field: &[u8]| u8::try_from(field.len()).expect("a field that fits into a card");
+        card.extend([
+            *slot,
+            self.slots,
+            self.wanted_slot,
+            (*is_empty).into(),
+            versions.0,
+            versions.1,
+        ]);
+        let length =
+            |field: &[u8]| u8::try_from(field.len()).expect("a field that fits into a card");
         card.extend([length(cluster_id), length(client_address)]);
-        card.extend([cluster_id, client_address, &[length(&self.console_address)][..], &self.console_address].concat());
-        if let Some(CardExtras { restart_grace_ms, succession, is_alone }) = extras {
+        card.extend(
+            [
+                cluster_id,
+                client_address,
+                &[length(&self.console_address)][..],
+                &self.console_address,
+            ]
+            .concat(),
+        );
+        if let Some(CardExtras {
+            restart_grace_ms,
+            succession,
+            is_alone,
+        }) = extras
+        {
             card.extend((*restart_grace_ms as u32).to_be_bytes());
             card.extend(succession.encode());
-            let end = [is_alone.map(u8::from), self.serves_version_3.map(u8::from), self.protection];
+            let end = [
+                is_alone.map(u8::from),
+                self.serves_version_3.map(u8::from),
+                self.protection,
+            ];
             card.extend(end.into_iter().map_while(|byte| byte));
         }
         card
     }
 
     pub fn decode(data: &[u8]) -> Result<Self, PeerRefused> {
-        let problem = if data.len() < CARD_HEAD_BYTES { "a card was cut short" } else { "a card was damaged" };
+        let problem = if data.len() < CARD_HEAD_BYTES {
+            "a card was cut short"
+        } else {
+            "a card was damaged"
+        };
         Card::read(&mut Fields(data)).ok_or_else(|| PeerRefused::no_peer(problem))
     }
 
     fn read(fields: &mut Fields) -> Option<Self> {
         let (node_id, run) = (fields.u64()?, fields.u64()?);
-        let [slot, slots, wanted_slot, is_empty, low, high, id_bytes, address_bytes] = fields.array()?;
-        let cluster_id = fields.take(id_bytes.into()).filter(|id| matches!(id.len(), 0 | CLUSTER_ID_BYTES))?.into();
+        let [slot, slots, wanted_slot, is_empty, low, high, id_bytes, address_bytes] =
+            fields.array()?;
+        let cluster_id = fields
+            .take(id_bytes.into())
+            .filter(|id| matches!(id.len(), 0 | CLUSTER_ID_BYTES))?
+            .into();
         let client_address = fields.take(address_bytes.into())?.into();
         // A card may end before any of the remaining fields.
         let console_bytes = usize::from(fields.u8().unwrap_or(0)).min(fields.0.len());
@@ -121,15 +198,32 @@ impl Card {
         let serves_version_3 = extras.as_ref().and_then(|_| fields.bool());
         let protection = serves_version_3.and_then(|_| fields.u8());
         let (is_empty, versions) = (is_empty != 0, (low, high));
-        let hello = PeerHello { node_id, slot, cluster_id, is_empty, client_address, versions, extras };
-        Some(Card { hello, run, slots, wanted_slot, console_address, serves_version_3, protection })
+        let hello = PeerHello {
+            node_id,
+            slot,
+            cluster_id,
+            is_empty,
+            client_address,
+            versions,
+            extras,
+        };
+        Some(Card {
+            hello,
+            run,
+            slots,
+            wanted_slot,
+            console_address,
+            serves_version_3,
+            protection,
+        })
     }
 
     /// Return why this node and a peer can't be in the same cluster.
     pub fn refusal(&self, peer: &Card) -> Option<PeerRefused> {
         // Another cluster is reported even if its size or version differs, because it may be the one that
         // this node's cluster was restored from.
-        let (reason, text) = other_cluster(&self.hello, &peer.hello).or_else(|| mismatch(self, peer))?;
+        let (reason, text) =
+            other_cluster(&self.hello, &peer.hello).or_else(|| mismatch(self, peer))?;
         Some(PeerRefused::told(reason, text))
     }
 }
@@ -137,33 +231,67 @@ impl Card {
 fn read_extras(fields: &mut Fields) -> Option<CardExtras> {
     let (restart_grace_ms, succession) = (fields.u32()?.into(), Succession::decode(fields.0).ok()?);
     fields.take(succession.encode().len())?;
-    Some(CardExtras { restart_grace_ms, succession, is_alone: fields.bool() })
+    Some(CardExtras {
+        restart_grace_ms,
+        succession,
+        is_alone: fields.bool(),
+    })
 }
 
 fn other_cluster(own: &PeerHello, peer: &PeerHello) -> Option<(&'static str, String)> {
     let (ours, theirs) = (&own.cluster_id, &peer.cluster_id);
-    (!ours.is_empty() && !theirs.is_empty() && ours != theirs)
-        .then(|| (OTHER_CLUSTER, format!("the peer belongs to cluster {}, this node to {}", hex(theirs), hex(ours))))
+    (!ours.is_empty() && !theirs.is_empty() && ours != theirs).then(|| {
+        (
+            OTHER_CLUSTER,
+            format!(
+                "the peer belongs to cluster {}, this node to {}",
+                hex(theirs),
+                hex(ours)
+            ),
+        )
+    })
 }
 
 fn mismatch(own: &Card, peer: &Card) -> Option<(&'static str, String)> {
     let (ours, theirs, slots) = (&own.hello, &peer.hello, own.slots);
     if peer.slots != slots {
-        return Some(("other_size", format!("the peer's cluster has {} nodes, this one has {slots}", peer.slots)));
+        return Some((
+            "other_size",
+            format!(
+                "the peer's cluster has {} nodes, this one has {slots}",
+                peer.slots
+            ),
+        ));
     }
     if theirs.slot == ours.slot || theirs.slot >= slots {
-        let text = format!("the peer has slot {}, this node has slot {} of {slots}", theirs.slot, ours.slot);
+        let text = format!(
+            "the peer has slot {}, this node has slot {} of {slots}",
+            theirs.slot, ours.slot
+        );
         return Some(("wrong_slot", text));
     }
-    for (wanted, found) in [(own.wanted_slot, theirs.slot), (peer.wanted_slot, ours.slot)] {
+    for (wanted, found) in [
+        (own.wanted_slot, theirs.slot),
+        (peer.wanted_slot, ours.slot),
+    ] {
         if wanted != found && wanted != ANY_SLOT {
-            return Some(("wrong_slot", format!("slot {found} answers at the address of slot {wanted}")));
+            return Some((
+                "wrong_slot",
+                format!("slot {found} answers at the address of slot {wanted}"),
+            ));
         }
     }
     if theirs.node_id == ours.node_id {
-        return Some(("same_node", "the peer has the same id, because its directory was copied".into()));
+        return Some((
+            "same_node",
+            "the peer has the same id, because its directory was copied".into(),
+        ));
     }
-    let (old, new) = if ours.versions <= theirs.versions { (ours, theirs) } else { (theirs, ours) };
+    let (old, new) = if ours.versions <= theirs.versions {
+        (ours, theirs)
+    } else {
+        (theirs, ours)
+    };
     (new.versions.0 > old.versions.1 || old.versions.0 > new.versions.1).then(|| {
         let text = format!(
             "the cluster needs table version {}, but the node in slot {} supports only {}; upgrade that node",

@@ -36,7 +36,11 @@ pub struct Found {
 }
 
 /// Remove the fields of a heartbeat reply that the receiver's release can't read.
-pub fn make_readable(reply: &mut HeartbeatReply, extras: Option<&CardExtras>, protection: Option<u8>) {
+pub fn make_readable(
+    reply: &mut HeartbeatReply,
+    extras: Option<&CardExtras>,
+    protection: Option<u8>,
+) {
     if protection.is_none() {
         reply.extra_ms = 0;
     }

@@ -8,7 +8,8 @@ use super::hello::Card;
 /// Return the address of the client that a peer wants to relay, or None to refuse the relay. `connected` is the
 /// card of the process that is connected in the peer's slot, and `protection` is the value in this node's own card.
 pub fn relayed_client(said: &Card, connected: Option<&Card>, protection: u8) -> Option<String> {
-    let is_known = connected.is_some_and(|it| (it.hello.node_id, it.run) == (said.hello.node_id, said.run));
+    let is_known =
+        connected.is_some_and(|it| (it.hello.node_id, it.run) == (said.hello.node_id, said.run));
     let fits = protection > 0 && said.protection == Some(protection);
     let address = &said.hello.client_address;
     let is_address = !address.is_empty() && address.iter().all(u8::is_ascii_graphic);

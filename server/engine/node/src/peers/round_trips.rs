@@ -19,7 +19,11 @@ pub struct RoundTrip {
 impl RoundTrip {
     /// The shortest of the latest round trips, so that a pause of either node doesn't count.
     pub fn ns(&self) -> Option<u64> {
-        self.samples_ns.iter().copied().min().filter(|_| self.samples_ns.len() == SAMPLES)
+        self.samples_ns
+            .iter()
+            .copied()
+            .min()
+            .filter(|_| self.samples_ns.len() == SAMPLES)
     }
 
     /// The shorter of the last two round trips, which shows a change sooner than `ns`. The extra comes from these.
@@ -29,7 +33,11 @@ impl RoundTrip {
 
     /// Add the frame that begins a measurement to `out`.
     pub fn ask(out: &mut Vec<u8>, now: u64, to_majority_ns: u64) {
-        put(out, FRAME_ECHO, &[&now.to_be_bytes(), &to_majority_ns.to_be_bytes()]);
+        put(
+            out,
+            FRAME_ECHO,
+            &[&now.to_be_bytes(), &to_majority_ns.to_be_bytes()],
+        );
     }
 
     /// Add the reply to an echo to `out`, or take a reply and return when its echo was sent.
@@ -40,8 +48,15 @@ impl RoundTrip {
         now: u64,
     ) -> Result<Option<u64>, BadFrame> {
         let mut fields = Fields(body);
-        let Some((sent_ns, to_majority_ns)) = fields.u64().zip(fields.u64()).filter(|_| fields.0.is_empty()) else {
-            return Err(BadFrame(format!("an echo must have {ECHO_HEAD_BYTES} bytes (got {})", body.len())));
+        let Some((sent_ns, to_majority_ns)) = fields
+            .u64()
+            .zip(fields.u64())
+            .filter(|_| fields.0.is_empty())
+        else {
+            return Err(BadFrame(format!(
+                "an echo must have {ECHO_HEAD_BYTES} bytes (got {})",
+                body.len()
+            )));
         };
         if kind == FRAME_ECHO {
             self.peer_to_majority_ns = to_majority_ns;
@@ -57,5 +72,8 @@ impl RoundTrip {
 /// Return the time in which a majority answers a node, or 0 if too few peers are measured.
 pub fn of_majority(mut round_trips_ns: Vec<u64>, slots: usize) -> u64 {
     round_trips_ns.sort_unstable();
-    (slots / 2).checked_sub(1).and_then(|place| round_trips_ns.get(place).copied()).unwrap_or(0)
+    (slots / 2)
+        .checked_sub(1)
+        .and_then(|place| round_trips_ns.get(place).copied())
+        .unwrap_or(0)
 }

@@ -22,13 +22,22 @@ pub struct Candidate {
 
 impl Candidate {
     /// Request votes from all other voters. `earlier` is the attempt that has just timed out, if any.
-    pub fn new(node: &mut NodeState, is_pre: bool, is_transfer: bool, earlier: Option<&Candidate>) -> Self {
+    pub fn new(
+        node: &mut NodeState,
+        is_pre: bool,
+        is_transfer: bool,
+        earlier: Option<&Candidate>,
+    ) -> Self {
         let candidate = Candidate {
             is_pre,
             begun_ns: node.now_ns,
             pre_votes: BTreeSet::from([node.node_id]),
             takes_pre_votes: is_pre,
-            votes: if is_pre { earlier.and_then(|earlier| earlier.votes.clone()) } else { Some(BTreeSet::new()) },
+            votes: if is_pre {
+                earlier.and_then(|earlier| earlier.votes.clone())
+            } else {
+                Some(BTreeSet::new())
+            },
             own_vote_save: node.saves.given + 1,
             term: node.term + 1,
         };
@@ -43,9 +52,17 @@ impl Candidate {
 
     fn ask(&self, node: &mut NodeState, transfer: bool) {
         let (last_index, last_term) = (node.log.last_index(), node.log.last_term());
-        let request = VoteRequest { pre: self.is_pre, last_index, last_term, transfer };
+        let request = VoteRequest {
+            pre: self.is_pre,
+            last_index,
+            last_term,
+            transfer,
+        };
         for voter in node.other_voters().collect::<Vec<_>>() {
-            let message = Message { term: self.term, ..node.message(voter, Body::VoteRequest(request)) };
+            let message = Message {
+                term: self.term,
+                ..node.message(voter, Body::VoteRequest(request))
+            };
             // A real request waits for the sync, or this node could win votes with entries that a crash then loses.
             // A pre-vote binds nobody.
             node.send_message(message, !self.is_pre);
@@ -56,12 +73,23 @@ impl Candidate {
         if message.is_from_leader() {
             return Some(Role::Follower);
         }
-        let Body::VoteReply(VoteReply { campaign, pre, granted: true }) = message.body else { return None };
+        let Body::VoteReply(VoteReply {
+            campaign,
+            pre,
+            granted: true,
+        }) = message.body
+        else {
+            return None;
+        };
         if !node.history.voters().contains(&message.sender) {
             return None;
         }
         if !pre {
-            return if campaign == node.term { self.count(node, message.sender) } else { None };
+            return if campaign == node.term {
+                self.count(node, message.sender)
+            } else {
+                None
+            };
         }
         if !self.takes_pre_votes || campaign != self.term {
             return None;
@@ -92,7 +120,8 @@ impl Candidate {
         }
         // The voters must sync too, and their disks are probably as slow as this one.
         let took_ns = node.now_ns - self.begun_ns;
-        node.timer.postpone(node.now_ns, (2 * took_ns).min(node.timing.patience_max_ns));
+        node.timer
+            .postpone(node.now_ns, (2 * took_ns).min(node.timing.patience_max_ns));
         self.count(node, node.node_id)
     }
 
@@ -117,9 +146,20 @@ mod tests {
     impl Election {
         /// Node 2 of three, as a pre-candidate in term 1.
         fn new() -> Self {
-            let mut raft =
-                Raft::new(2, Default::default(), Box::new(|| 0), 0, Default::default(), Default::default()).unwrap();
-            let three = Configuration { cluster_id: vec![1; 16], members: vec![(0, 1), (1, 2), (2, 3)], slots: 3 };
+            let mut raft = Raft::new(
+                2,
+                Default::default(),
+                Box::new(|| 0),
+                0,
+                Default::default(),
+                Default::default(),
+            )
+            .unwrap();
+            let three = Configuration {
+                cluster_id: vec![1; 16],
+                members: vec![(0, 1), (1, 2), (2, 3)],
+                slots: 3,
+            };
             assert!(raft.found(founding_entry(&three, 1), 0));
             let mut election = Election { raft, now_ns: 0 };
             election.sync();
@@ -141,17 +181,39 @@ mod tests {
         }
 
         fn receive(&mut self, term: u64, body: Body) -> Role {
-            self.raft.step(&Message { sender: 1, to: 2, term, body }, self.now_ns);
+            self.raft.step(
+                &Message {
+                    sender: 1,
+                    to: 2,
+                    term,
+                    body,
+                },
+                self.now_ns,
+            );
             self.sync();
             self.raft.role()
         }
 
         fn pre_vote(&mut self, campaign: u64) -> Role {
-            self.receive(campaign - 1, Body::VoteReply(VoteReply { campaign, pre: true, granted: true }))
+            self.receive(
+                campaign - 1,
+                Body::VoteReply(VoteReply {
+                    campaign,
+                    pre: true,
+                    granted: true,
+                }),
+            )
         }
 
         fn vote(&mut self, campaign: u64) -> Role {
-            self.receive(campaign, Body::VoteReply(VoteReply { campaign, pre: false, granted: true }))
+            self.receive(
+                campaign,
+                Body::VoteReply(VoteReply {
+                    campaign,
+                    pre: false,
+                    granted: true,
+                }),
+            )
         }
     }
 
@@ -169,7 +231,12 @@ mod tests {
 
     #[test]
     fn a_pre_candidate_without_an_extra_withdraws_once_for_a_lower_id() {
-        let request = VoteRequest { pre: true, last_index: 1, last_term: 1, transfer: false };
+        let request = VoteRequest {
+            pre: true,
+            last_index: 1,
+            last_term: 1,
+            transfer: false,
+        };
         let mut election = Election::new();
         election.receive(2, Body::VoteRequest(request));
         assert_eq!(election.pre_vote(2), Role::PreCandidate);

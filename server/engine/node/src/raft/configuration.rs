@@ -29,11 +29,17 @@ impl Configuration {
     }
 
     pub fn holder(&self, slot: u8) -> Option<u64> {
-        self.members.iter().rfind(|member| member.0 == slot).map(|member| member.1)
+        self.members
+            .iter()
+            .rfind(|member| member.0 == slot)
+            .map(|member| member.1)
     }
 
     pub fn slot_of(&self, node: u64) -> Option<u8> {
-        self.members.iter().find(|member| member.1 == node).map(|member| member.0)
+        self.members
+            .iter()
+            .find(|member| member.1 == node)
+            .map(|member| member.0)
     }
 
     pub fn without(&self, member: Member) -> Self {
@@ -44,7 +50,9 @@ impl Configuration {
 
     pub fn with_member(&self, (slot, node): Member) -> Result<Self, String> {
         if self.holder(slot).is_some() || self.slot_of(node).is_some() {
-            return Err(format!("slot {slot} or node {node} is already in the configuration"));
+            return Err(format!(
+                "slot {slot} or node {node} is already in the configuration"
+            ));
         }
         let mut changed = self.clone();
         changed.members.push((slot, node));
@@ -54,7 +62,10 @@ impl Configuration {
 }
 
 pub fn encode_members(members: &[Member]) -> Vec<u8> {
-    members.iter().flat_map(|&(slot, node)| [slot].into_iter().chain(node.to_be_bytes())).collect()
+    members
+        .iter()
+        .flat_map(|&(slot, node)| [slot].into_iter().chain(node.to_be_bytes()))
+        .collect()
 }
 
 /// Decode as many whole members as `data` has.
@@ -66,15 +77,28 @@ pub fn decode_members(data: &[u8]) -> Vec<Member> {
 /// Decode the payload of a `REMOVE` or `ADD` entry.
 pub fn decode_member(payload: &[u8]) -> Result<Member, String> {
     if payload.len() != MEMBER_HEAD_BYTES {
-        return Err(format!("a member must have {MEMBER_HEAD_BYTES} bytes (got {})", payload.len()));
+        return Err(format!(
+            "a member must have {MEMBER_HEAD_BYTES} bytes (got {})",
+            payload.len()
+        ));
     }
     Ok(decode_members(payload)[0])
 }
 
 /// Encode the payload of a cluster's first entry. Every slot must be filled.
 pub fn encode_founding(configuration: &Configuration, version: u8) -> Vec<u8> {
-    let Configuration { cluster_id, members, slots } = configuration;
-    assert!(members.iter().map(|member| usize::from(member.0)).eq(0..*slots), "{members:?} don't fill {slots} slots");
+    let Configuration {
+        cluster_id,
+        members,
+        slots,
+    } = configuration;
+    assert!(
+        members
+            .iter()
+            .map(|member| usize::from(member.0))
+            .eq(0..*slots),
+        "{members:?} don't fill {slots} slots"
+    );
     assert_eq!(cluster_id.len(), CLUSTER_ID_BYTES);
     let version = if version > 1 { &[version][..] } else { &[] };
     [cluster_id, &encode_members(members), version].concat()
@@ -88,7 +112,10 @@ pub fn founding_version(payload: &[u8]) -> u8 {
 fn split_version(payload: &[u8]) -> (&[u8], u8) {
     match payload {
         [rest @ .., version]
-            if rest.len().checked_sub(CLUSTER_ID_BYTES).is_some_and(|it| it % MEMBER_HEAD_BYTES == 0) =>
+            if rest
+                .len()
+                .checked_sub(CLUSTER_ID_BYTES)
+                .is_some_and(|it| it % MEMBER_HEAD_BYTES == 0) =>
         {
             (rest, *version)
         }
@@ -98,13 +125,22 @@ fn split_version(payload: &[u8]) -> (&[u8], u8) {
 
 pub fn decode_founding(payload: &[u8]) -> Result<Configuration, String> {
     let (payload, _) = split_version(payload);
-    let parts = payload.split_at_checked(CLUSTER_ID_BYTES).filter(|(_, rest)| rest.len() % MEMBER_HEAD_BYTES == 0);
+    let parts = payload
+        .split_at_checked(CLUSTER_ID_BYTES)
+        .filter(|(_, rest)| rest.len() % MEMBER_HEAD_BYTES == 0);
     let Some((cluster_id, rest)) = parts else {
-        return Err(format!("a founding entry of {} bytes doesn't contain a whole number of members", payload.len()));
+        return Err(format!(
+            "a founding entry of {} bytes doesn't contain a whole number of members",
+            payload.len()
+        ));
     };
     let mut members = decode_members(rest);
     members.sort_unstable();
-    Ok(Configuration { cluster_id: cluster_id.into(), slots: members.len(), members })
+    Ok(Configuration {
+        cluster_id: cluster_id.into(),
+        slots: members.len(),
+        members,
+    })
 }
 
 /// The configurations in a log, each with the index of the entry that introduced it.
@@ -115,7 +151,10 @@ pub struct History {
 
 impl History {
     pub fn new(base_index: u64, base: Configuration) -> Self {
-        History { voters: base.voters(), steps: vec![(base_index, base)] }
+        History {
+            voters: base.voters(),
+            steps: vec![(base_index, base)],
+        }
     }
 
     pub fn steps(&self) -> &[(u64, Configuration)] {
@@ -137,11 +176,18 @@ impl History {
     }
 
     pub fn was_member(&self, node: u64) -> bool {
-        self.steps.iter().any(|(_, held)| held.slot_of(node).is_some())
+        self.steps
+            .iter()
+            .any(|(_, held)| held.slot_of(node).is_some())
     }
 
     pub fn at(&self, index: u64) -> &Configuration {
-        &self.steps.iter().rfind(|(begun, _)| *begun <= index).expect("an index that isn't compacted").1
+        &self
+            .steps
+            .iter()
+            .rfind(|(begun, _)| *begun <= index)
+            .expect("an index that isn't compacted")
+            .1
     }
 
     pub fn push(&mut self, index: u64, configuration: Configuration) {
@@ -166,6 +212,8 @@ impl History {
 /// Return the largest n such that at least `majority` of the values are n or greater.
 pub fn majority_of(values: impl Iterator<Item = u64> + Clone, majority: usize) -> u64 {
     // There are at most five values, so this is faster than allocating a list to sort.
-    let reached = values.clone().filter(|&value| values.clone().filter(|&other| other >= value).count() >= majority);
+    let reached = values
+        .clone()
+        .filter(|&value| values.clone().filter(|&other| other >= value).count() >= majority);
     reached.max().expect("at least a majority of values")
 }

@@ -10,7 +10,9 @@ use super::candidate::Candidate;
 use super::configuration::{encode_founding, Configuration};
 use super::follower::Follower;
 use super::leader::{Leader, Transfer};
-use super::messages::{Body, Entry, Heartbeat, HeartbeatReply, Message, Snapshot, VoteReply, VoteRequest};
+use super::messages::{
+    Body, Entry, Heartbeat, HeartbeatReply, Message, Snapshot, VoteReply, VoteRequest,
+};
 use super::messages::{BATCH, FOUND, NOOP};
 use super::progress::{find, Progress};
 use super::state::{Effects, NodeState, Restored, Role};
@@ -22,7 +24,13 @@ pub const FOUNDING_TERM: u64 = 1;
 
 pub fn founding_entry(configuration: &Configuration, version: u8) -> Entry {
     let payload = encode_founding(configuration, version).into();
-    Entry { index: 1, term: FOUNDING_TERM, kind: FOUND, stamp: 0, payload }
+    Entry {
+        index: 1,
+        term: FOUNDING_TERM,
+        kind: FOUND,
+        stamp: 0,
+        payload,
+    }
 }
 
 enum State {
@@ -60,7 +68,12 @@ impl Raft {
     ) -> Result<Self, String> {
         let node = NodeState::new(node_id, restored, entropy, now_ns, timing, windows)?;
         let state = State::Follower(Follower::default());
-        Ok(Raft { node, state, former_peers: Vec::new(), was_elected: false })
+        Ok(Raft {
+            node,
+            state,
+            former_peers: Vec::new(),
+            was_elected: false,
+        })
     }
 
     pub fn role(&self) -> Role {
@@ -84,7 +97,10 @@ impl Raft {
     }
 
     /// Call a method of the leader role, or return None if this node has another role.
-    fn as_leader_do<T>(&mut self, call: impl FnOnce(&mut Leader, &mut NodeState) -> T) -> Option<T> {
+    fn as_leader_do<T>(
+        &mut self,
+        call: impl FnOnce(&mut Leader, &mut NodeState) -> T,
+    ) -> Option<T> {
         match &mut self.state {
             State::Leader(leader) => Some(call(leader, &mut self.node)),
             _ => None,
@@ -93,7 +109,8 @@ impl Raft {
 
     /// The progress of the other nodes in this node's most recent term as the leader.
     pub fn peers(&self) -> &[Progress] {
-        self.as_leader().map_or(&self.former_peers, |leader| &leader.peers)
+        self.as_leader()
+            .map_or(&self.former_peers, |leader| &leader.peers)
     }
 
     // Input
@@ -109,16 +126,26 @@ impl Raft {
         }
         match message.body {
             Body::VoteRequest(request) => return self.on_vote_request(message, request),
-            Body::AppendReply(_) | Body::HeartbeatReply(_) if find(self.peers(), message.sender).is_none() => return,
+            Body::AppendReply(_) | Body::HeartbeatReply(_)
+                if find(self.peers(), message.sender).is_none() =>
+            {
+                return
+            }
             _ => {}
         }
         if message.term > self.term {
-            self.follow(message.term, message.is_from_leader().then_some(message.sender));
+            self.follow(
+                message.term,
+                message.is_from_leader().then_some(message.sender),
+            );
         } else if message.term < self.term && !matches!(message.body, Body::VoteReply(_)) {
             // The reply makes a stale leader step down. Otherwise, this node could neither follow it nor win an
             // election against it.
             if message.is_from_leader() {
-                self.node.send(message.sender, Body::HeartbeatReply(HeartbeatReply::default()));
+                self.node.send(
+                    message.sender,
+                    Body::HeartbeatReply(HeartbeatReply::default()),
+                );
             }
             return;
         }
@@ -146,7 +173,9 @@ impl Raft {
     /// this node has acknowledged, and it had synced them and the leader's term before that.
     fn shows_reversion(&self, message: &Message) -> bool {
         match message.body {
-            Body::Heartbeat(Heartbeat { commit, .. }) if commit > 0 && message.term >= self.term => {
+            Body::Heartbeat(Heartbeat { commit, .. })
+                if commit > 0 && message.term >= self.term =>
+            {
                 message.term > self.term || commit > self.log.last_index()
             }
             _ => matches!(message.body, Body::Reverted),
@@ -194,7 +223,11 @@ impl Raft {
     /// Record the round trip to this node's nearest majority, or 0 if it is unknown.
     pub fn measured(&mut self, round_trip_ns: u64) {
         let extra_ns = (round_trip_ns / MS * MS).min(self.timing.extra_max_ns);
-        self.node.timer.extra_ns = if round_trip_ns > self.timing.slow_links_ns { extra_ns } else { 0 };
+        self.node.timer.extra_ns = if round_trip_ns > self.timing.slow_links_ns {
+            extra_ns
+        } else {
+            0
+        };
     }
 
     pub fn reconnected(&mut self, peer: u64) {
@@ -245,7 +278,10 @@ impl Raft {
         // Applying an entry answers clients, which a leader that may have been replaced must not do.
         let may_apply = !self.is_leader() || self.is_confirmed();
         let committed_to = if may_apply { self.commit } else { self.applied };
-        Effects { elected: take(&mut self.was_elected), ..self.node.take_effects(committed_to) }
+        Effects {
+            elected: take(&mut self.was_elected),
+            ..self.node.take_effects(committed_to)
+        }
     }
 
     /// Compact the log up to `index`, which must be applied and synced, and keep `trailing` entries.
@@ -255,7 +291,10 @@ impl Raft {
 
     /// Evict old payloads up to the entry `applied` until `kept_bytes` are left. See `Log::evict`.
     pub fn evict(&mut self, applied: u64, kept_bytes: usize) {
-        self.node.log.evict(applied.min(self.node.applied).min(self.node.stable_index()), kept_bytes);
+        self.node.log.evict(
+            applied.min(self.node.applied).min(self.node.stable_index()),
+            kept_bytes,
+        );
     }
 
     fn see(&mut self, now_ns: u64) {
@@ -272,11 +311,13 @@ impl Raft {
     // Leader operations
 
     pub fn may_propose(&self) -> bool {
-        self.as_leader().is_some_and(|leader| leader.may_propose(self))
+        self.as_leader()
+            .is_some_and(|leader| leader.may_propose(self))
     }
 
     pub fn is_confirmed(&self) -> bool {
-        self.as_leader().is_some_and(|leader| leader.is_confirmed(self, self.now_ns))
+        self.as_leader()
+            .is_some_and(|leader| leader.is_confirmed(self, self.now_ns))
     }
 
     pub fn transfer_target(&self) -> Option<Transfer> {
@@ -284,18 +325,24 @@ impl Raft {
     }
 
     pub fn cut_off(&self) -> Vec<u64> {
-        self.as_leader().map_or(Vec::new(), |leader| leader.cut_off(self))
+        self.as_leader()
+            .map_or(Vec::new(), |leader| leader.cut_off(self))
     }
 
     /// Return the stamp that a new entry would get, or that of the last entry if this node doesn't lead.
     pub fn cluster_time(&self, now_ns: u64) -> u64 {
-        self.as_leader().map_or(self.log.last_stamp(), |leader| leader.cluster_time(self, now_ns))
+        self.as_leader().map_or(self.log.last_stamp(), |leader| {
+            leader.cluster_time(self, now_ns)
+        })
     }
 
     /// Append a command and return its index, or None if commands aren't being accepted.
     pub fn propose(&mut self, payload: Vec<u8>, now_ns: u64, kind: u8) -> Option<u64> {
         self.advance_clock(now_ns);
-        assert!(kind == BATCH || kind == NOOP, "only the Raft core can propose entries of kind {kind}");
+        assert!(
+            kind == BATCH || kind == NOOP,
+            "only the Raft core can propose entries of kind {kind}"
+        );
         self.as_leader_do(|leader, node| leader.propose(node, kind, payload))?
     }
 
@@ -306,7 +353,8 @@ impl Raft {
 
     pub fn join(&mut self, learner: u64, slot: u8, now_ns: u64) -> bool {
         self.advance_clock(now_ns);
-        self.as_leader_do(|leader, node| leader.join(node, learner, slot)).unwrap_or(false)
+        self.as_leader_do(|leader, node| leader.join(node, learner, slot))
+            .unwrap_or(false)
     }
 
     pub fn leave(&mut self, learner: u64) {
@@ -320,8 +368,14 @@ impl Raft {
         match self.as_leader() {
             Some(leader) => leader.wake_ns(self),
             None if !self.is_voter() => None,
-            None if self.is_alone() => (self.role() != Role::Candidate && !self.is_full).then_some(self.now_ns),
-            None => Some(self.timer.deadline_ns.min(self.now_ns + self.timing.heartbeat_ns)),
+            None if self.is_alone() => {
+                (self.role() != Role::Candidate && !self.is_full).then_some(self.now_ns)
+            }
+            None => Some(
+                self.timer
+                    .deadline_ns
+                    .min(self.now_ns + self.timing.heartbeat_ns),
+            ),
         }
     }
 
@@ -334,7 +388,9 @@ impl Raft {
     }
 
     fn hears_leader(&self, now_ns: u64) -> bool {
-        let heard_ns = self.as_leader().map_or(self.heard_ns, |leader| Some(leader.rounds.confirmed_sent_ns));
+        let heard_ns = self.as_leader().map_or(self.heard_ns, |leader| {
+            Some(leader.rounds.confirmed_sent_ns)
+        });
         heard_ns.is_some_and(|heard_ns| now_ns.saturating_sub(heard_ns) < self.timing.refusal_ns)
     }
 
@@ -352,12 +408,19 @@ impl Raft {
             None => return,
             Some(Role::Follower) => return self.follow(self.term, None),
             Some(Role::PreCandidate) => {
-                let earlier = if let State::Candidate(earlier) = &self.state { Some(earlier) } else { None };
+                let earlier = if let State::Candidate(earlier) = &self.state {
+                    Some(earlier)
+                } else {
+                    None
+                };
                 State::Candidate(Candidate::new(node, true, false, earlier))
             }
-            Some(Role::Candidate) => State::Candidate(Candidate::new(node, false, is_transfer, None)),
+            Some(Role::Candidate) => {
+                State::Candidate(Candidate::new(node, false, is_transfer, None))
+            }
             Some(Role::Leader) => {
-                (node.leader, node.timer.attempts, self.was_elected) = (Some(node.node_id), 0, true);
+                (node.leader, node.timer.attempts, self.was_elected) =
+                    (Some(node.node_id), 0, true);
                 State::Leader(Leader::new(node))
             }
         };
@@ -381,7 +444,9 @@ impl Raft {
     fn refuses_votes(&self) -> bool {
         self.now_ns < self.promised_until_ns
             || self.hears_leader(self.now_ns)
-            || self.as_leader().is_some_and(|leader| leader.has_promises(self, self.now_ns))
+            || self
+                .as_leader()
+                .is_some_and(|leader| leader.has_promises(self, self.now_ns))
     }
 
     fn on_vote_request(&mut self, message: &Message, request: VoteRequest) {
@@ -391,7 +456,13 @@ impl Raft {
             return;
         }
         let is_recent = self.log.is_as_recent(request.last_index, request.last_term);
-        let reply = |granted| Body::VoteReply(VoteReply { campaign: message.term, pre: request.pre, granted });
+        let reply = |granted| {
+            Body::VoteReply(VoteReply {
+                campaign: message.term,
+                pre: request.pre,
+                granted,
+            })
+        };
         if message.term < self.term || (!request.transfer && self.refuses_votes()) {
             self.node.send(message.sender, reply(false));
         } else if request.pre {
@@ -408,7 +479,9 @@ impl Raft {
             if message.term > self.term {
                 self.follow(message.term, None);
             }
-            let granted = is_recent && self.vote.is_none_or(|vote| vote == message.sender) && self.leader.is_none();
+            let granted = is_recent
+                && self.vote.is_none_or(|vote| vote == message.sender)
+                && self.leader.is_none();
             if granted {
                 self.node.vote = Some(message.sender);
                 self.follow(self.term, None);

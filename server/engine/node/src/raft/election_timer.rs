@@ -40,13 +40,16 @@ impl ElectionTimer {
     }
 
     pub fn restart(&mut self, now_ns: u64) {
-        self.deadline_ns =
-            now_ns + self.timing.election_min_ns + self.extra_ns + self.draw(self.timing.election_span_ns);
+        self.deadline_ns = now_ns
+            + self.timing.election_min_ns
+            + self.extra_ns
+            + self.draw(self.timing.election_span_ns);
     }
 
     pub fn retry(&mut self, now_ns: u64) {
         let doublings = self.attempts.min(DOUBLINGS_MAX);
-        let delay_ns = (self.timing.retry_min_ns + self.draw(self.timing.retry_span_ns)) << doublings;
+        let delay_ns =
+            (self.timing.retry_min_ns + self.draw(self.timing.retry_span_ns)) << doublings;
         if delay_ns < self.timing.election_min_ns {
             self.deadline_ns = now_ns + delay_ns;
         } else {
@@ -86,7 +89,11 @@ impl ElectionTimer {
         let span_ns = self.timing.gone_span_ns;
         // Clients try the first node first, so it gets a head start. Even that node waits a little, because the
         // others may have heard the leader later and still refuse to vote.
-        let delay_ns = if is_first { span_ns / 10 } else { span_ns + self.draw(span_ns) };
+        let delay_ns = if is_first {
+            span_ns / 10
+        } else {
+            span_ns + self.draw(span_ns)
+        };
         if self.attempts == 0 {
             self.deadline_ns = heard_ns + self.timing.election_min_ns + delay_ns;
         }

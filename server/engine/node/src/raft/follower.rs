@@ -2,7 +2,9 @@
 
 use ticketing_table::table::MS;
 
-use super::messages::{Append, AppendReply, Body, Heartbeat, HeartbeatReply, InstallSnapshot, Message};
+use super::messages::{
+    Append, AppendReply, Body, Heartbeat, HeartbeatReply, InstallSnapshot, Message,
+};
 use super::state::{NodeState, Role};
 
 #[derive(Default)]
@@ -32,23 +34,36 @@ impl Follower {
         if node.is_alone() {
             return (!node.is_full).then_some(Role::Candidate);
         }
-        (node.now_ns >= node.timer.deadline_ns && node.is_election_due()).then_some(Role::PreCandidate)
+        (node.now_ns >= node.timer.deadline_ns && node.is_election_due())
+            .then_some(Role::PreCandidate)
     }
 
     pub fn unreachable(&self, node: &mut NodeState, peer: u64) {
         if let Some(heard_ns) = node.heard_ns.filter(|_| node.leader == Some(peer)) {
-            let first = node.configuration().members.iter().map(|member| member.1).find(|&member| member != peer);
+            let first = node
+                .configuration()
+                .members
+                .iter()
+                .map(|member| member.1)
+                .find(|&member| member != peer);
             let heard_ns = heard_ns.max(node.promised_until_ns - node.timing.refusal_ns);
-            node.timer.leader_gone(heard_ns, first == Some(node.node_id));
+            node.timer
+                .leader_gone(heard_ns, first == Some(node.node_id));
         }
     }
 
     fn on_heartbeat(&mut self, node: &mut NodeState, sender: u64, message: &Heartbeat) {
         node.commit_to(message.commit);
         // After a restart, only a log on its disk tells a node that it may have promised an extra.
-        let extra_ns = if node.stable_index() > 0 { node.timer.extra_ns } else { 0 };
+        let extra_ns = if node.stable_index() > 0 {
+            node.timer.extra_ns
+        } else {
+            0
+        };
         if extra_ns > 0 {
-            node.promised_until_ns = node.promised_until_ns.max(node.now_ns + node.timing.refusal_ns + extra_ns);
+            node.promised_until_ns = node
+                .promised_until_ns
+                .max(node.now_ns + node.timing.refusal_ns + extra_ns);
         }
         let reply = HeartbeatReply {
             round: message.round,
@@ -73,16 +88,26 @@ impl Follower {
             return self.answer(node, sender, round, node.commit);
         }
         if node.log.term(previous) != Some(message.prev_term) {
-            let hint_index = node.log.last_at_most(previous.min(node.log.last_index()), message.prev_term);
+            let hint_index = node
+                .log
+                .last_at_most(previous.min(node.log.last_index()), message.prev_term);
             let hint_term = node.log.term(hint_index).unwrap_or(0);
-            let reply = AppendReply { accepted: false, index: previous, hint_index, hint_term, round };
+            let reply = AppendReply {
+                accepted: false,
+                index: previous,
+                hint_index,
+                hint_term,
+                round,
+            };
             return node.send(sender, Body::AppendReply(reply));
         }
         if let Some(conflict) = node.log.first_conflict(&message.entries) {
             if conflict <= node.log.last_index() {
                 node.replace_from(conflict);
             }
-            message.entries[(conflict - previous - 1) as usize..].iter().for_each(|entry| node.append(entry.clone()));
+            message.entries[(conflict - previous - 1) as usize..]
+                .iter()
+                .for_each(|entry| node.append(entry.clone()));
         }
         node.commit_to(message.commit.min(agreed));
         self.answer(node, sender, round, agreed);
@@ -107,7 +132,13 @@ impl Follower {
     /// Tell the leader that the logs match up to `index`, once those entries are on disk.
     fn answer(&mut self, node: &mut NodeState, leader: u64, round: u64, index: u64) {
         self.received = self.received.max(index);
-        let reply = AppendReply { accepted: true, index, hint_index: 0, hint_term: 0, round };
+        let reply = AppendReply {
+            accepted: true,
+            index,
+            hint_index: 0,
+            hint_term: 0,
+            round,
+        };
         node.send_after_sync(leader, Body::AppendReply(reply));
     }
 }

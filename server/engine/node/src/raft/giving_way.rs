@@ -43,7 +43,11 @@ pub struct Setbacks {
 
 impl Setbacks {
     pub fn new(timing: Timing) -> Self {
-        Setbacks { last: None, timing, stay_out_ns: 0 }
+        Setbacks {
+            last: None,
+            timing,
+            stay_out_ns: 0,
+        }
     }
 
     pub fn add(&mut self, cause: Cause, now_ns: u64) {

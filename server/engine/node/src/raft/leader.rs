@@ -8,8 +8,8 @@ use super::configuration::{decode_member, majority_of};
 use super::giving_way::Cause;
 use super::members::next_change;
 use super::messages::{
-    size_of_all, Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot, Message, BATCH, NOOP,
-    REMOVE,
+    size_of_all, Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot,
+    Message, BATCH, NOOP, REMOVE,
 };
 use super::progress::{find, Progress, State};
 use super::rounds::Rounds;
@@ -46,7 +46,10 @@ impl Leader {
     pub fn new(node: &mut NodeState) -> Self {
         let last_index = node.log.last_index();
         let mut leader = Leader {
-            peers: node.other_voters().map(|peer| Progress::new(peer, last_index + 1, node.now_ns, None)).collect(),
+            peers: node
+                .other_voters()
+                .map(|peer| Progress::new(peer, last_index + 1, node.now_ns, None))
+                .collect(),
             rounds: Rounds::new(node.now_ns),
             transfer_target: None,
             elected_at: last_index,
@@ -72,23 +75,40 @@ impl Leader {
 
     /// Return the value that a majority has reached. `own` is that of this node.
     fn reached(&self, node: &NodeState, own: u64, of_peer: fn(&Progress) -> u64) -> u64 {
-        let value = |&voter: &u64| if voter == node.node_id { own } else { of_peer(self.voter(voter)) };
-        majority_of(node.history.voters().iter().map(value), node.configuration().majority())
+        let value = |&voter: &u64| {
+            if voter == node.node_id {
+                own
+            } else {
+                of_peer(self.voter(voter))
+            }
+        };
+        majority_of(
+            node.history.voters().iter().map(value),
+            node.configuration().majority(),
+        )
     }
 
     pub fn step(&mut self, node: &mut NodeState, message: &Message) {
         match (self.place_of(message.sender), &message.body) {
             (Some(place), _) if self.peers[place].is_reverted => {}
             (Some(place), Body::AppendReply(reply)) => self.on_append_reply(node, place, reply),
-            (Some(place), Body::HeartbeatReply(reply)) => self.on_heartbeat_reply(node, place, reply),
-            _ => assert!(!message.is_from_leader(), "two leaders in term {}: {message:?}", node.term),
+            (Some(place), Body::HeartbeatReply(reply)) => {
+                self.on_heartbeat_reply(node, place, reply)
+            }
+            _ => assert!(
+                !message.is_from_leader(),
+                "two leaders in term {}: {message:?}",
+                node.term
+            ),
         }
     }
 
     pub fn tick(&mut self, node: &mut NodeState) -> Option<Role> {
         let now_ns = node.now_ns;
         if !node.is_alone() {
-            if now_ns - self.rounds.confirmed_sent_ns >= node.timing.step_down_ns || self.disk_lags(node) {
+            if now_ns - self.rounds.confirmed_sent_ns >= node.timing.step_down_ns
+                || self.disk_lags(node)
+            {
                 return Some(Role::Follower);
             }
             if let Some(cause) = self.why_give_way {
@@ -96,7 +116,11 @@ impl Leader {
                 return Some(Role::Follower);
             }
         }
-        if self.transfer_target.take_if(|transfer| now_ns >= transfer.until_ns).is_some_and(|it| it.is_sent) {
+        if self
+            .transfer_target
+            .take_if(|transfer| now_ns >= transfer.until_ns)
+            .is_some_and(|it| it.is_sent)
+        {
             return Some(Role::Follower);
         }
         if now_ns - self.rounds.begun_ns >= node.timing.heartbeat_ns {
@@ -110,7 +134,8 @@ impl Leader {
     fn disk_lags(&self, node: &NodeState) -> bool {
         let mut limit_ns = node.timing.sync_dead_ns;
         if node.commit > node.stable_index() {
-            let usual_ns = node.timing.sync_lag_factor * self.commit_times_ns.iter().max().unwrap_or(&0);
+            let usual_ns =
+                node.timing.sync_lag_factor * self.commit_times_ns.iter().max().unwrap_or(&0);
             limit_ns = limit_ns.min(usual_ns.max(node.timing.sync_hangs_ns));
         }
         node.saves.waited_ns(node.now_ns) >= limit_ns
@@ -122,26 +147,43 @@ impl Leader {
         let slack_ns = timing.delivery_round_trips * (node.now_ns - self.rounds.confirmed_sent_ns);
         let is_cut_off = |peer: &&Progress| {
             let needs_snapshot = peer.next <= node.log.base_index();
-            let limit_ns = if needs_snapshot { timing.snapshot_delivery_ns } else { timing.delivery_ns };
+            let limit_ns = if needs_snapshot {
+                timing.snapshot_delivery_ns
+            } else {
+                timing.delivery_ns
+            };
             peer.delivery.missing_ns >= limit_ns + slack_ns && peer.is_heard(node.now_ns, timing)
         };
-        self.peers.iter().filter(is_cut_off).map(|peer| peer.node_id).collect()
+        self.peers
+            .iter()
+            .filter(is_cut_off)
+            .map(|peer| peer.node_id)
+            .collect()
     }
 
     fn is_undelivered(&self, node: &NodeState) -> bool {
         let all_cut_off = self.cut_off(node);
-        let (cut_off, others): (Vec<u64>, Vec<u64>) =
-            node.history.voters().iter().partition(|it| all_cut_off.contains(it));
-        let is_reached = |&voter: &u64| voter == node.node_id || self.voter(voter).is_heard(node.now_ns, &node.timing);
-        !cut_off.is_empty() && others.into_iter().filter(is_reached).count() < node.configuration().majority()
+        let (cut_off, others): (Vec<u64>, Vec<u64>) = node
+            .history
+            .voters()
+            .iter()
+            .partition(|it| all_cut_off.contains(it));
+        let is_reached = |&voter: &u64| {
+            voter == node.node_id || self.voter(voter).is_heard(node.now_ns, &node.timing)
+        };
+        !cut_off.is_empty()
+            && others.into_iter().filter(is_reached).count() < node.configuration().majority()
     }
 
     /// See "A leader that can't serve gives way" in docs/internals/reasons.md.
     fn give_way(&mut self, node: &NodeState, cause: Cause) {
         // If more nodes have given way than the cluster can spare, every link is probably broken.
-        let untried = node.other_voters().filter(|&voter| !self.voter(voter).has_given_way).count();
-        let is_hopeless =
-            untried < node.configuration().majority() || node.setbacks.was_in_vain(node.heard_ns, node.now_ns);
+        let untried = node
+            .other_voters()
+            .filter(|&voter| !self.voter(voter).has_given_way)
+            .count();
+        let is_hopeless = untried < node.configuration().majority()
+            || node.setbacks.was_in_vain(node.heard_ns, node.now_ns);
         if !is_hopeless || node.now_ns - self.elected_ns >= node.timing.tenure_ns {
             self.why_give_way = Some(cause);
         }
@@ -149,7 +191,10 @@ impl Leader {
 
     pub fn wake_ns(&self, node: &NodeState) -> Option<u64> {
         let due_ns = self.rounds.begun_ns + node.timing.heartbeat_ns;
-        (!self.peers.is_empty()).then(|| self.transfer_target.map_or(due_ns, |transfer| due_ns.min(transfer.until_ns)))
+        (!self.peers.is_empty()).then(|| {
+            self.transfer_target
+                .map_or(due_ns, |transfer| due_ns.min(transfer.until_ns))
+        })
     }
 
     pub fn unreachable(&mut self, peer: u64) {
@@ -160,7 +205,9 @@ impl Leader {
 
     /// Make a returning peer answer a heartbeat before it gets a snapshot, which would hide that it has lost data.
     pub fn reconnected(&mut self, node: &NodeState, peer: u64) {
-        let Some(place) = self.place_of(peer) else { return };
+        let Some(place) = self.place_of(peer) else {
+            return;
+        };
         if (1..node.log.base_index()).contains(&self.peers[place].matched) {
             self.peers[place].pause(self.rounds.last);
         }
@@ -172,8 +219,18 @@ impl Leader {
         let round = self.rounds.begin(node.now_ns);
         for peer in &self.peers {
             // Beyond `matched`, the peer's log may differ from this one, so it must not commit further.
-            let heartbeat = Heartbeat { commit: node.commit.min(peer.matched), round };
-            node.send(peer.node_id, if peer.is_reverted { Body::Reverted } else { Body::Heartbeat(heartbeat) });
+            let heartbeat = Heartbeat {
+                commit: node.commit.min(peer.matched),
+                round,
+            };
+            node.send(
+                peer.node_id,
+                if peer.is_reverted {
+                    Body::Reverted
+                } else {
+                    Body::Heartbeat(heartbeat)
+                },
+            );
         }
     }
 
@@ -184,7 +241,9 @@ impl Leader {
             return true;
         }
         // Followers vote at once in a transfer, so their acknowledgements prove nothing once the target is asked.
-        !self.transfer_target.is_some_and(|transfer| transfer.is_sent)
+        !self
+            .transfer_target
+            .is_some_and(|transfer| transfer.is_sent)
             && self.rounds.confirmed > 0
             && self.is_timely(node, now_ns)
     }
@@ -212,7 +271,9 @@ impl Leader {
         peer.has_given_way = message.has_given_way;
         if let Some(sent_ns) = self.rounds.sent_ns(message.round) {
             let extra_ns = (u64::from(message.extra_ms) * MS).min(node.timing.extra_max_ns);
-            peer.confirms_until_ns = peer.confirms_until_ns.max(sent_ns + node.timing.confirmed_for_ns + extra_ns);
+            peer.confirms_until_ns = peer
+                .confirms_until_ns
+                .max(sent_ns + node.timing.confirmed_for_ns + extra_ns);
         }
         if self.is_timely(node, now_ns) {
             self.timely_ns = now_ns;
@@ -224,12 +285,18 @@ impl Leader {
         }
         let peer = &mut self.peers[place];
         // The peer is alive but may have dropped the snapshot, for example because its disk was full.
-        if peer.state == State::Snapshot && now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns {
+        if peer.state == State::Snapshot
+            && now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns
+        {
             peer.lost();
         }
         // The acknowledgement may have been lost. The reply to an empty `Append` shows whether the peer has the
         // snapshot.
-        if let Some(snapshot) = peer.snapshot.as_ref().filter(|_| peer.state == State::Snapshot) {
+        if let Some(snapshot) = peer
+            .snapshot
+            .as_ref()
+            .filter(|_| peer.state == State::Snapshot)
+        {
             let (to, previous) = (peer.node_id, (snapshot.index, snapshot.term));
             return self.send_append(node, to, previous, Vec::new());
         }
@@ -245,14 +312,18 @@ impl Leader {
         (peer.heard_ns, peer.answered) = (node.now_ns, true);
         if round > peer.round {
             peer.round = round;
-            self.rounds.confirm(self.reached(node, self.rounds.last, |peer| peer.round));
+            self.rounds
+                .confirm(self.reached(node, self.rounds.last, |peer| peer.round));
         }
     }
 
     // Entries
 
     pub fn may_propose(&self, node: &NodeState) -> bool {
-        let unsynced = node.log.last_index().saturating_sub(node.stable_index().max(self.elected_at));
+        let unsynced = node
+            .log
+            .last_index()
+            .saturating_sub(node.stable_index().max(self.elected_at));
         !node.is_full
             && self.noop_index > 0
             && self.transfer_target.is_none()
@@ -263,7 +334,10 @@ impl Leader {
     /// Time continues from the last entry, so a lease never expires early because of an election. See "Time comes
     /// from the log" in docs/internals/reasons.md.
     pub fn cluster_time(&self, node: &NodeState, now_ns: u64) -> u64 {
-        node.log.last_stamp().max(self.base_stamp.saturating_add(now_ns.saturating_sub(self.elected_ns)))
+        node.log.last_stamp().max(
+            self.base_stamp
+                .saturating_add(now_ns.saturating_sub(self.elected_ns)),
+        )
     }
 
     pub fn propose(&mut self, node: &mut NodeState, kind: u8, payload: Vec<u8>) -> Option<u64> {
@@ -283,8 +357,17 @@ impl Leader {
             let (_, removed) = decode_member(&payload).expect("a payload from `next_change`");
             self.peers.retain(|peer| peer.node_id != removed);
         }
-        let (index, stamp) = (node.log.last_index() + 1, self.cluster_time(node, node.now_ns));
-        let entry = Entry { index, term: node.term, kind, stamp, payload: payload.into() };
+        let (index, stamp) = (
+            node.log.last_index() + 1,
+            self.cluster_time(node, node.now_ns),
+        );
+        let entry = Entry {
+            index,
+            term: node.term,
+            kind,
+            stamp,
+            payload: payload.into(),
+        };
         self.uncommitted_bytes += entry.size();
         node.append(entry);
         for place in 0..self.peers.len() {
@@ -305,8 +388,14 @@ impl Leader {
                 return;
             }
             let (to, previous) = (peer.node_id, peer.next - 1);
-            let Some(previous_term) = node.log.term(previous) else { return self.send_snapshot(node, place) };
-            let entries = if is_open { node.log.slice_within(peer.next, node.windows.append_bytes) } else { &[] };
+            let Some(previous_term) = node.log.term(previous) else {
+                return self.send_snapshot(node, place);
+            };
+            let entries = if is_open {
+                node.log.slice_within(peer.next, node.windows.append_bytes)
+            } else {
+                &[]
+            };
             if entries.is_empty() && !even_empty {
                 return;
             }
@@ -317,16 +406,37 @@ impl Leader {
         }
     }
 
-    fn send_append(&self, node: &mut NodeState, to: u64, (prev_index, prev_term): (u64, u64), entries: Vec<Entry>) {
-        let append = Append { prev_index, prev_term, entries, commit: node.commit, round: self.rounds.last };
+    fn send_append(
+        &self,
+        node: &mut NodeState,
+        to: u64,
+        (prev_index, prev_term): (u64, u64),
+        entries: Vec<Entry>,
+    ) {
+        let append = Append {
+            prev_index,
+            prev_term,
+            entries,
+            commit: node.commit,
+            round: self.rounds.last,
+        };
         node.send(to, Body::Append(append));
     }
 
     fn send_snapshot(&mut self, node: &mut NodeState, place: usize) {
         let peer = &mut self.peers[place];
-        let snapshot = node.snapshot.clone().expect("a snapshot of the entries that are compacted");
+        let snapshot = node
+            .snapshot
+            .clone()
+            .expect("a snapshot of the entries that are compacted");
         peer.awaits_snapshot(snapshot.clone(), node.now_ns);
-        node.send(peer.node_id, Body::InstallSnapshot(InstallSnapshot { snapshot, round: self.rounds.last }));
+        node.send(
+            peer.node_id,
+            Body::InstallSnapshot(InstallSnapshot {
+                snapshot,
+                round: self.rounds.last,
+            }),
+        );
     }
 
     fn on_append_reply(&mut self, node: &mut NodeState, place: usize, message: &AppendReply) {
@@ -349,7 +459,11 @@ impl Leader {
             }
             self.hand_over(node);
         }
-        self.replicate(node, place, self.peers[place].state == State::Probe && !message.accepted);
+        self.replicate(
+            node,
+            place,
+            self.peers[place].state == State::Probe && !message.accepted,
+        );
     }
 
     /// Commit the entries that a majority has synced, if the last of them is from this term. A later leader could
@@ -361,7 +475,9 @@ impl Leader {
         }
         let done = node.log.slice(node.commit + 1, index);
         self.uncommitted_bytes -= size_of_all(done);
-        let took_ns = self.cluster_time(node, node.now_ns).saturating_sub(done[0].stamp.max(self.base_stamp));
+        let took_ns = self
+            .cluster_time(node, node.now_ns)
+            .saturating_sub(done[0].stamp.max(self.base_stamp));
         if self.commit_times_ns.len() == COMMITS_TIMED {
             self.commit_times_ns.pop_front();
         }
@@ -377,23 +493,44 @@ impl Leader {
         }
         let is_fit = |peer: &&Progress| {
             let is_wanted = target.is_none_or(|target| target == peer.node_id);
-            is_wanted && node.history.voters().contains(&peer.node_id) && peer.is_heard(node.now_ns, &node.timing)
+            is_wanted
+                && node.history.voters().contains(&peer.node_id)
+                && peer.is_heard(node.now_ns, &node.timing)
         };
-        let ranks = self.peers.iter().filter(is_fit).map(|peer| (!peer.has_given_way, peer.matched, peer.node_id));
+        let ranks = self
+            .peers
+            .iter()
+            .filter(is_fit)
+            .map(|peer| (!peer.has_given_way, peer.matched, peer.node_id));
         let (_, _, target) = ranks.max()?;
         // The target must sync the remaining entries, which takes a while if all disks are slow.
-        let patience_ns = (2 * self.commit_times_ns.iter().min().unwrap_or(&0)).min(node.timing.patience_max_ns);
+        let patience_ns =
+            (2 * self.commit_times_ns.iter().min().unwrap_or(&0)).min(node.timing.patience_max_ns);
         let until_ns = node.now_ns + node.timing.transfer_ns + patience_ns;
-        self.transfer_target = Some(Transfer { target, until_ns, is_sent: false });
+        self.transfer_target = Some(Transfer {
+            target,
+            until_ns,
+            is_sent: false,
+        });
         self.hand_over(node);
         Some(target)
     }
 
     fn hand_over(&mut self, node: &mut NodeState) {
-        let Some(Transfer { target, is_sent: false, .. }) = self.transfer_target else { return };
+        let Some(Transfer {
+            target,
+            is_sent: false,
+            ..
+        }) = self.transfer_target
+        else {
+            return;
+        };
         if find(&self.peers, target).is_some_and(|peer| peer.matched >= node.log.last_index()) {
-            self.transfer_target =
-                Some(Transfer { target, until_ns: node.now_ns + node.timing.transfer_ns, is_sent: true });
+            self.transfer_target = Some(Transfer {
+                target,
+                until_ns: node.now_ns + node.timing.transfer_ns,
+                is_sent: true,
+            });
             node.send(target, Body::TimeoutNow);
         }
     }
@@ -401,11 +538,18 @@ impl Leader {
     // Members
 
     pub fn join(&mut self, node: &mut NodeState, learner: u64, slot: u8) -> bool {
-        if node.history.voters().contains(&learner) || usize::from(slot) >= node.configuration().slots {
+        if node.history.voters().contains(&learner)
+            || usize::from(slot) >= node.configuration().slots
+        {
             return false;
         }
         if self.place_of(learner).is_none() {
-            self.peers.push(Progress::new(learner, node.log.last_index() + 1, node.now_ns, Some(slot)));
+            self.peers.push(Progress::new(
+                learner,
+                node.log.last_index() + 1,
+                node.now_ns,
+                Some(slot),
+            ));
             self.replicate(node, self.peers.len() - 1, true);
         }
         true
@@ -423,7 +567,8 @@ impl Leader {
         }
         // The previous change and this term's NOOP must be committed first. Otherwise, there could be two
         // majorities with no node in common.
-        let is_settled = self.noop_index > 0 && node.commit >= self.noop_index.max(node.history.changed_at());
+        let is_settled =
+            self.noop_index > 0 && node.commit >= self.noop_index.max(node.history.changed_at());
         if !is_settled || !self.may_propose(node) {
             return;
         }

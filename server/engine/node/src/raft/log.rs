@@ -17,7 +17,9 @@ pub struct Log {
 impl Log {
     /// Create an empty log that starts after a snapshot.
     pub fn new(base: &Snapshot) -> Self {
-        let Snapshot { index, term, stamp, .. } = *base;
+        let Snapshot {
+            index, term, stamp, ..
+        } = *base;
         Log {
             base_index: index,
             base_term: term,
@@ -37,16 +39,22 @@ impl Log {
     }
 
     pub fn last_term(&self) -> u64 {
-        self.entries.last().map_or(self.base_term, |entry| entry.term)
+        self.entries
+            .last()
+            .map_or(self.base_term, |entry| entry.term)
     }
 
     pub fn last_stamp(&self) -> u64 {
-        self.entries.last().map_or(self.base_stamp, |entry| entry.stamp)
+        self.entries
+            .last()
+            .map_or(self.base_stamp, |entry| entry.stamp)
     }
 
     /// Return how many entries the log has up to `index`.
     fn count_to(&self, index: u64) -> usize {
-        index.saturating_sub(self.base_index).min(self.entries.len() as u64) as usize
+        index
+            .saturating_sub(self.base_index)
+            .min(self.entries.len() as u64) as usize
     }
 
     /// Return None if `index` is below `base_index` or above `last_index`.
@@ -54,7 +62,8 @@ impl Log {
         if index == self.base_index {
             return Some(self.base_term);
         }
-        (self.base_index < index && index <= self.last_index()).then(|| self.entries[self.count_to(index) - 1].term)
+        (self.base_index < index && index <= self.last_index())
+            .then(|| self.entries[self.count_to(index) - 1].term)
     }
 
     pub fn stamp(&self, index: u64) -> u64 {
@@ -66,7 +75,11 @@ impl Log {
 
     /// Return the entries from `first` to `last`, which may lie beyond the end.
     pub fn slice(&self, first: u64, last: u64) -> &[Entry] {
-        assert!(first > self.base_index, "entry {first} is compacted, the base is {}", self.base_index);
+        assert!(
+            first > self.base_index,
+            "entry {first} is compacted, the base is {}",
+            self.base_index
+        );
         let begin = self.count_to(first - 1);
         &self.entries[begin..self.count_to(last).max(begin)]
     }
@@ -88,8 +101,12 @@ impl Log {
     pub fn append(&mut self, entry: Entry) -> Result<(), String> {
         let (index, term) = (self.last_index(), self.last_term());
         // The log must have room for the index after its last one.
-        if index.checked_add(1) != Some(entry.index) || entry.index == u64::MAX || entry.term < term {
-            return Err(format!("entry {} of term {} doesn't follow {index} of term {term}", entry.index, entry.term));
+        if index.checked_add(1) != Some(entry.index) || entry.index == u64::MAX || entry.term < term
+        {
+            return Err(format!(
+                "entry {} of term {} doesn't follow {index} of term {term}",
+                entry.index, entry.term
+            ));
         }
         self.cached_bytes += entry.payload.length();
         self.entries.push(entry);
@@ -98,7 +115,11 @@ impl Log {
 
     /// Remove all entries from `index` onwards.
     pub fn truncate(&mut self, index: u64) {
-        assert!(index > self.base_index, "can't truncate at {index}, the base is {}", self.base_index);
+        assert!(
+            index > self.base_index,
+            "can't truncate at {index}, the base is {}",
+            self.base_index
+        );
         self.entries.truncate(self.count_to(index - 1));
         self.count_cache();
     }
@@ -118,7 +139,11 @@ impl Log {
 
     fn count_cache(&mut self) {
         self.evicted_to = self.evicted_to.clamp(self.base_index, self.last_index());
-        self.cached_bytes = self.slice_from(self.evicted_to + 1).iter().map(|entry| entry.payload.length()).sum();
+        self.cached_bytes = self
+            .slice_from(self.evicted_to + 1)
+            .iter()
+            .map(|entry| entry.payload.length())
+            .sum();
     }
 
     /// Evict the oldest payloads until `kept_bytes` are left, but none after entry `last`. The entries up
@@ -142,7 +167,9 @@ impl Log {
 
     /// Return the index of the first of `entries` that isn't in this log.
     pub fn first_conflict(&self, entries: &[Entry]) -> Option<u64> {
-        let is_missing = |entry: &&Entry| self.term(entry.index) != Some(entry.term) && entry.index > self.base_index;
+        let is_missing = |entry: &&Entry| {
+            self.term(entry.index) != Some(entry.term) && entry.index > self.base_index
+        };
         entries.iter().find(is_missing).map(|entry| entry.index)
     }
 

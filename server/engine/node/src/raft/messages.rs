@@ -21,7 +21,10 @@ pub struct Payload {
 
 impl Payload {
     pub fn evicted(length: usize) -> Self {
-        Payload { bytes: None, length }
+        Payload {
+            bytes: None,
+            length,
+        }
     }
 
     pub fn length(&self) -> usize {
@@ -44,7 +47,10 @@ impl Payload {
 
 impl From<Vec<u8>> for Payload {
     fn from(bytes: Vec<u8>) -> Self {
-        Payload { length: bytes.len(), bytes: (!bytes.is_empty()).then(|| Arc::new(bytes)) }
+        Payload {
+            length: bytes.len(),
+            bytes: (!bytes.is_empty()).then(|| Arc::new(bytes)),
+        }
     }
 }
 
@@ -163,6 +169,9 @@ pub struct Message {
 impl Message {
     /// Whether only a leader sends this type of message.
     pub fn is_from_leader(&self) -> bool {
-        matches!(self.body, Body::Append(_) | Body::Heartbeat(_) | Body::InstallSnapshot(_))
+        matches!(
+            self.body,
+            Body::Append(_) | Body::Heartbeat(_) | Body::InstallSnapshot(_)
+        )
     }
 }

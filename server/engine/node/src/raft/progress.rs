@@ -70,7 +70,9 @@ impl Progress {
     pub fn is_open(&self, windows: &Windows) -> bool {
         match self.state {
             State::Probe => !self.paused && !self.is_reverted,
-            State::Replicate => self.inflight.len() < windows.messages && self.inflight_bytes < windows.bytes,
+            State::Replicate => {
+                self.inflight.len() < windows.messages && self.inflight_bytes < windows.bytes
+            }
             State::Snapshot => false,
         }
     }
@@ -108,9 +110,20 @@ impl Progress {
         let is_news = index > self.matched;
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched + 1);
-        let count = self.inflight.iter().take_while(|&&(last, _)| last <= index).count();
-        self.inflight_bytes -= self.inflight.drain(..count).map(|(_, size)| size).sum::<usize>();
-        let wanted = self.snapshot.as_ref().map_or(base_index, |snapshot| base_index.min(snapshot.index));
+        let count = self
+            .inflight
+            .iter()
+            .take_while(|&&(last, _)| last <= index)
+            .count();
+        self.inflight_bytes -= self
+            .inflight
+            .drain(..count)
+            .map(|(_, size)| size)
+            .sum::<usize>();
+        let wanted = self
+            .snapshot
+            .as_ref()
+            .map_or(base_index, |snapshot| base_index.min(snapshot.index));
         if self.state == State::Probe || (self.state == State::Snapshot && self.matched >= wanted) {
             self.turn(State::Replicate, self.matched + 1);
         }
@@ -132,7 +145,9 @@ impl Progress {
     pub fn refused(&mut self, index: u64, next: u64) -> bool {
         match self.state {
             _ if index <= self.matched => return false,
-            State::Probe if index == self.next - 1 => self.turn(State::Probe, (self.matched + 1).max(index.min(next))),
+            State::Probe if index == self.next - 1 => {
+                self.turn(State::Probe, (self.matched + 1).max(index.min(next)))
+            }
             State::Replicate => self.lost(),
             _ => return false,
         }

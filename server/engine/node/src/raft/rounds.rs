@@ -18,7 +18,13 @@ pub struct Rounds {
 
 impl Rounds {
     pub fn new(now_ns: u64) -> Self {
-        Rounds { last: 0, begun_ns: now_ns, confirmed: 0, confirmed_sent_ns: now_ns, sent: VecDeque::new() }
+        Rounds {
+            last: 0,
+            begun_ns: now_ns,
+            confirmed: 0,
+            confirmed_sent_ns: now_ns,
+            sent: VecDeque::new(),
+        }
     }
 
     pub fn begin(&mut self, now_ns: u64) -> u64 {
@@ -31,7 +37,9 @@ impl Rounds {
 
     /// Return when a round was sent, or None if it is too old or has never begun.
     pub fn sent_ns(&self, number: u64) -> Option<u64> {
-        self.sent.get(usize::try_from(self.last.checked_sub(number)?).ok()?).copied()
+        self.sent
+            .get(usize::try_from(self.last.checked_sub(number)?).ok()?)
+            .copied()
     }
 
     pub fn confirm(&mut self, number: u64) {

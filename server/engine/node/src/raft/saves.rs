@@ -34,12 +34,19 @@ pub struct Saves {
 
 impl Saves {
     pub fn new(stable_index: u64) -> Self {
-        Saves { stable_index, given: 0, done: 0, pending: VecDeque::new() }
+        Saves {
+            stable_index,
+            given: 0,
+            done: 0,
+            pending: VecDeque::new(),
+        }
     }
 
     /// Return the age of the oldest pending write, or 0 if none is pending.
     pub fn waited_ns(&self, now_ns: u64) -> u64 {
-        self.pending.front().map_or(0, |save| now_ns.saturating_sub(save.begun_ns))
+        self.pending
+            .front()
+            .map_or(0, |save| now_ns.saturating_sub(save.begun_ns))
     }
 
     pub fn give(
@@ -50,22 +57,42 @@ impl Saves {
         now_ns: u64,
     ) -> Save {
         self.given += 1;
-        let mut range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
+        let mut range = entries
+            .first()
+            .zip(entries.last())
+            .map(|(first, last)| (first.index, last.index));
         if let Some(Snapshot { index, .. }) = snapshot {
             range = Some((index, range.map_or(index, |(_, last)| index.max(last))));
         }
         if let Some((first, _)) = range {
             self.stable_index = self.stable_index.min(first - 1);
         }
-        self.pending.push_back(Pending { number: self.given, range, begun_ns: now_ns });
-        Save { number: self.given, hard_state, snapshot, entries }
+        self.pending.push_back(Pending {
+            number: self.given,
+            range,
+            begun_ns: now_ns,
+        });
+        Save {
+            number: self.given,
+            hard_state,
+            snapshot,
+            entries,
+        }
     }
 
     pub fn synced(&mut self, number: u64) {
-        assert!(number <= self.given, "save {number} was never requested; the last one is {}", self.given);
+        assert!(
+            number <= self.given,
+            "save {number} was never requested; the last one is {}",
+            self.given
+        );
         self.done = self.done.max(number);
         let count = self.pending.partition_point(|save| save.number <= number);
-        let written = self.pending.drain(..count).filter_map(|save| save.range).next_back();
+        let written = self
+            .pending
+            .drain(..count)
+            .filter_map(|save| save.range)
+            .next_back();
         let reached = written.map_or(self.stable_index, |(_, last)| last);
         // An entry that a pending save overwrites isn't safe on disk, even if its contents stay the same.
         let overwritten = self.pending.iter().filter_map(|save| save.range);

@@ -128,9 +128,16 @@ impl NodeState {
             now: Vec::new(),
             after: Vec::new(),
         };
-        restored.entries.into_iter().try_for_each(|entry| node.try_append(entry))?;
+        restored
+            .entries
+            .into_iter()
+            .try_for_each(|entry| node.try_append(entry))?;
         node.saves.stable_index = node.log.last_index();
-        node.unsaved_from = node.log.last_index().checked_add(1).ok_or("the log has used up all indexes")?;
+        node.unsaved_from = node
+            .log
+            .last_index()
+            .checked_add(1)
+            .ok_or("the log has used up all indexes")?;
         // A node with a log may have promised the longest extra just before it stopped.
         if node.log.last_index() > 0 {
             node.promised_until_ns += timing.extra_max_ns;
@@ -153,7 +160,11 @@ impl NodeState {
 
     /// Return the voters other than this node, in ascending order.
     pub fn other_voters(&self) -> impl Iterator<Item = u64> + Clone + '_ {
-        self.history.voters().iter().copied().filter(|&voter| voter != self.node_id)
+        self.history
+            .voters()
+            .iter()
+            .copied()
+            .filter(|&voter| voter != self.node_id)
     }
 
     pub fn stable_index(&self) -> u64 {
@@ -181,7 +192,8 @@ impl NodeState {
             return false;
         }
         let is_fit = self.may_campaign() && !self.sync_hangs() && !self.is_saving_vote();
-        let stays_out = self.setbacks.stays_out(self.heard_ns, self.now_ns) || self.now_ns < self.promised_until_ns;
+        let stays_out = self.setbacks.stays_out(self.heard_ns, self.now_ns)
+            || self.now_ns < self.promised_until_ns;
         self.timer.expire(self.now_ns, is_fit && !stays_out)
     }
 
@@ -192,7 +204,8 @@ impl NodeState {
     // The log
 
     pub(super) fn append(&mut self, entry: Entry) {
-        self.try_append(entry).unwrap_or_else(|problem| panic!("{problem}"));
+        self.try_append(entry)
+            .unwrap_or_else(|problem| panic!("{problem}"));
     }
 
     fn try_append(&mut self, entry: Entry) -> Result<(), String> {
@@ -205,7 +218,11 @@ impl NodeState {
     }
 
     pub(super) fn replace_from(&mut self, index: u64) {
-        assert!(index > self.commit, "entry {index} has a conflict, but is committed (commit index {})", self.commit);
+        assert!(
+            index > self.commit,
+            "entry {index} has a conflict, but is committed (commit index {})",
+            self.commit
+        );
         self.log.truncate(index);
         self.history.truncate(index);
         self.unsaved_from = self.unsaved_from.min(index);
@@ -218,20 +235,32 @@ impl NodeState {
     pub(super) fn restore(&mut self, snapshot: Snapshot) {
         self.log = Log::new(&snapshot);
         self.history = History::new(snapshot.index, snapshot.configuration.clone());
-        (self.commit, self.applied, self.unsaved_from) = (snapshot.index, snapshot.index, snapshot.index + 1);
+        (self.commit, self.applied, self.unsaved_from) =
+            (snapshot.index, snapshot.index, snapshot.index + 1);
         (self.snapshot, self.installed) = (Some(snapshot.clone()), Some(snapshot));
     }
 
     pub(super) fn compact(&mut self, index: u64, trailing: u64) -> Snapshot {
         let last = self.applied.min(self.stable_index());
         let term = self.log.term(index).filter(|_| index <= last);
-        let term =
-            term.unwrap_or_else(|| panic!("no snapshot of entry {index}: {last} is the last one applied and on disk"));
-        assert!(index >= self.snapshot_index(), "snapshot of entry {index} is older than {}", self.snapshot_index());
+        let term = term.unwrap_or_else(|| {
+            panic!("no snapshot of entry {index}: {last} is the last one applied and on disk")
+        });
+        assert!(
+            index >= self.snapshot_index(),
+            "snapshot of entry {index} is older than {}",
+            self.snapshot_index()
+        );
         let configuration = self.history.at(index).clone();
-        let snapshot = Snapshot { index, term, stamp: self.log.stamp(index), configuration };
+        let snapshot = Snapshot {
+            index,
+            term,
+            stamp: self.log.stamp(index),
+            configuration,
+        };
         // Entries must stay in the log until the driver has got them for writing.
-        self.log.compact(index.saturating_sub(trailing).min(self.unsaved_from - 1));
+        self.log
+            .compact(index.saturating_sub(trailing).min(self.unsaved_from - 1));
         self.history.compact(self.log.base_index());
         self.snapshot.insert(snapshot).clone()
     }
@@ -244,7 +273,12 @@ impl NodeState {
     // Effects
 
     pub(super) fn message(&self, to: u64, body: Body) -> Message {
-        Message { sender: self.node_id, to, term: self.term, body }
+        Message {
+            sender: self.node_id,
+            to,
+            term: self.term,
+            body,
+        }
     }
 
     pub(super) fn send(&mut self, to: u64, body: Body) {
@@ -257,7 +291,12 @@ impl NodeState {
     }
 
     pub(super) fn send_message(&mut self, message: Message, is_after_sync: bool) {
-        if is_after_sync { &mut self.after } else { &mut self.now }.push(message);
+        if is_after_sync {
+            &mut self.after
+        } else {
+            &mut self.now
+        }
+        .push(message);
     }
 
     pub fn has_output(&self) -> bool {
@@ -265,13 +304,18 @@ impl NodeState {
     }
 
     fn take_save(&mut self) -> Option<Save> {
-        let hard = HardState { term: self.term, vote: self.vote };
+        let hard = HardState {
+            term: self.term,
+            vote: self.vote,
+        };
         let changed_hard = (hard != self.saved_hard).then_some(hard);
         let entries = self.log.slice_from(self.unsaved_from).to_vec();
         if changed_hard.is_none() && entries.is_empty() && self.installed.is_none() {
             return None;
         }
-        let save = self.saves.give(changed_hard, self.installed.take(), entries, self.now_ns);
+        let save = self
+            .saves
+            .give(changed_hard, self.installed.take(), entries, self.now_ns);
         if changed_hard.is_some() {
             self.hard_save = save.number;
         }
@@ -280,11 +324,20 @@ impl NodeState {
     }
 
     pub(super) fn take_effects(&mut self, committed_to: u64) -> Effects {
-        let mut effects = Effects { save: self.take_save(), now: take(&mut self.now), ..Effects::default() };
+        let mut effects = Effects {
+            save: self.take_save(),
+            now: take(&mut self.now),
+            ..Effects::default()
+        };
         if !self.after.is_empty() {
             effects.after = self.saves.given;
             let is_synced = self.saves.done == self.saves.given;
-            if is_synced { &mut effects.now } else { &mut effects.after_sync }.append(&mut self.after);
+            if is_synced {
+                &mut effects.now
+            } else {
+                &mut effects.after_sync
+            }
+            .append(&mut self.after);
         }
         if committed_to > self.applied {
             effects.committed = self.log.slice(self.applied + 1, committed_to).to_vec();

@@ -29,9 +29,14 @@ impl Succession {
     /// forgotten, because the list must fit into a handshake frame.
     pub fn followed_by(mut self, replaced: ClusterId, successor: ClusterId) -> Self {
         self.pending.push(replaced);
-        self.pending.drain(..self.pending.len().saturating_sub(REPLACED_MAX));
-        self.ousted.drain(..(self.ousted.len() + self.pending.len()).saturating_sub(REPLACED_MAX));
-        Succession { cluster_id: successor, ..self }
+        self.pending
+            .drain(..self.pending.len().saturating_sub(REPLACED_MAX));
+        self.ousted
+            .drain(..(self.ousted.len() + self.pending.len()).saturating_sub(REPLACED_MAX));
+        Succession {
+            cluster_id: successor,
+            ..self
+        }
     }
 
     /// Return what a stored record says about a node's cluster. An interrupted `recover` leaves the record of a
@@ -42,7 +47,10 @@ impl Succession {
         }
         match self.pending.pop() {
             Some(own) if own == cluster_id && self.ousted.len() + self.pending.len() > 0 => {
-                Succession { cluster_id: own, ..self }
+                Succession {
+                    cluster_id: own,
+                    ..self
+                }
             }
             _ => Succession::default(),
         }
@@ -50,18 +58,34 @@ impl Succession {
 
     pub fn encode(&self) -> Vec<u8> {
         let counts = [self.ousted.len() as u8, self.pending.len() as u8];
-        [&self.cluster_id[..], &counts, self.ousted.as_flattened(), self.pending.as_flattened()].concat()
+        [
+            &self.cluster_id[..],
+            &counts,
+            self.ousted.as_flattened(),
+            self.pending.as_flattened(),
+        ]
+        .concat()
     }
 
     /// Read a record from the start of `data`.
     pub fn decode(data: &[u8]) -> Result<Self, String> {
         let mut fields = Fields(data);
-        let (cluster_id, [ousted, pending]) =
-            fields.array().zip(fields.array()).ok_or("the list of replaced clusters is cut short")?;
-        let mut ids = |count: u8| (0..count).map(|_| fields.array()).collect::<Option<Vec<_>>>();
+        let (cluster_id, [ousted, pending]) = fields
+            .array()
+            .zip(fields.array())
+            .ok_or("the list of replaced clusters is cut short")?;
+        let mut ids = |count: u8| {
+            (0..count)
+                .map(|_| fields.array())
+                .collect::<Option<Vec<_>>>()
+        };
         match (ids(ousted), ids(pending)) {
             (Some(ousted), Some(pending)) if ousted.len() + pending.len() <= REPLACED_MAX => {
-                Ok(Succession { cluster_id, ousted, pending })
+                Ok(Succession {
+                    cluster_id,
+                    ousted,
+                    pending,
+                })
             }
             _ => Err("the list of replaced clusters has a wrong length".into()),
         }

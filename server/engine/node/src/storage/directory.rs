@@ -11,7 +11,8 @@ pub const START_EMPTY: &str =
     Never empty a majority of the nodes, or a server without a cluster, because held keys would be granted again: use \
     the admin command `recover` on an intact node, or `restore`";
 /// The advice for a directory that a newer release has written.
-pub const KEEP_NEWER: &str = "Start the newer release again, and keep this directory, because an empty server would \
+pub const KEEP_NEWER: &str =
+    "Start the newer release again, and keep this directory, because an empty server would \
     grant held keys again. To go back, restore a backup from before the upgrade";
 
 /// The reason why a directory can't be opened.

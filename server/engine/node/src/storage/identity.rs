@@ -23,24 +23,41 @@ pub fn read_identity(directory: &dyn Directory) -> Result<Option<Identity>, Open
     if !directory.has(IDENTITY_FILE)? {
         return Ok(None);
     }
-    let (data, path) = (directory.read(IDENTITY_FILE)?, format!("{}/{IDENTITY_FILE}", directory.label()));
+    let (data, path) = (
+        directory.read(IDENTITY_FILE)?,
+        format!("{}/{IDENTITY_FILE}", directory.label()),
+    );
     let is_whole = without_crc(&data).is_some();
     let what = match data.strip_prefix(IDENTITY_MAGIC).and_then(decode) {
         _ if is_whole && data.starts_with(MAGIC_PREFIX) && !data.starts_with(IDENTITY_MAGIC) => {
-            return Err(OpenError::Unusable(format!("{path} has the format of a newer release. {KEEP_NEWER}")));
+            return Err(OpenError::Unusable(format!(
+                "{path} has the format of a newer release. {KEEP_NEWER}"
+            )));
         }
-        Some(identity) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES && is_whole => return Ok(Some(identity)),
+        Some(identity) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES && is_whole => {
+            return Ok(Some(identity))
+        }
         Some(_) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES => "is damaged",
         _ => "has a wrong format",
     };
-    Err(OpenError::Unusable(format!("{path} {what}, so the node has lost its identity. {START_EMPTY}")))
+    Err(OpenError::Unusable(format!(
+        "{path} {what}, so the node has lost its identity. {START_EMPTY}"
+    )))
 }
 
 fn decode(data: &[u8]) -> Option<Identity> {
     let mut fields = Fields(data);
     let (node_id, log_id, has_cluster) = (fields.u64()?, fields.u64()?, fields.bool()?);
-    let cluster_id = Some(fields.take(CLUSTER_ID_BYTES)?).filter(|_| has_cluster).unwrap_or_default().into();
-    Some(Identity { node_id, cluster_id, has_log: fields.bool()?, log_id })
+    let cluster_id = Some(fields.take(CLUSTER_ID_BYTES)?)
+        .filter(|_| has_cluster)
+        .unwrap_or_default()
+        .into();
+    Some(Identity {
+        node_id,
+        cluster_id,
+        has_log: fields.bool()?,
+        log_id,
+    })
 }
 
 pub fn write_identity(directory: &dyn Directory, identity: &Identity) -> io::Result<()> {

@@ -11,20 +11,27 @@ pub fn is_snapshot(name: &str) -> bool {
 
 /// Return whether a store could have given this name to the bytes of an interrupted write.
 pub fn is_torn(name: &str) -> bool {
-    parts(name, TORN_PREFIX).is_some_and(|(segment, offset)| segment.len() >= 12 && is_decimal(offset))
+    parts(name, TORN_PREFIX)
+        .is_some_and(|(segment, offset)| segment.len() >= 12 && is_decimal(offset))
 }
 
 /// Return whether a store deletes this file at startup, unless it is the current snapshot.
 pub fn is_leftover(name: &str) -> bool {
     match name.strip_suffix(TEMPORARY_SUFFIX) {
         None => name == SPARE_FILE || is_snapshot(name),
-        Some(lasting) => [IDENTITY_FILE, REPLACED_FILE].contains(&lasting) || is_snapshot(lasting) || is_torn(lasting),
+        Some(lasting) => {
+            [IDENTITY_FILE, REPLACED_FILE].contains(&lasting)
+                || is_snapshot(lasting)
+                || is_torn(lasting)
+        }
     }
 }
 
 /// Split a name into the number after its prefix, and the rest.
 fn parts<'a>(name: &'a str, prefix: &str) -> Option<(&'a str, &'a str)> {
-    name.strip_prefix(prefix)?.split_once('-').filter(|(number, _)| is_decimal(number))
+    name.strip_prefix(prefix)?
+        .split_once('-')
+        .filter(|(number, _)| is_decimal(number))
 }
 
 fn is_decimal(text: &str) -> bool {

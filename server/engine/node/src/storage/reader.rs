@@ -23,22 +23,34 @@ pub struct Places {
 impl Places {
     /// Record an entry's place, and forget the entries that it replaces.
     pub(super) fn put(&mut self, index: u64, place: Place) {
-        match index.checked_sub(self.first).filter(|&kept| kept <= self.places.len() as u64) {
+        match index
+            .checked_sub(self.first)
+            .filter(|&kept| kept <= self.places.len() as u64)
+        {
             Some(kept) => self.places.truncate(kept as usize),
-            None => *self = Places { first: index, places: VecDeque::new() },
+            None => {
+                *self = Places {
+                    first: index,
+                    places: VecDeque::new(),
+                }
+            }
         }
         self.places.push_back(place);
     }
 
     /// Forget the entries in this segment and all earlier ones.
     pub(super) fn drop_segment(&mut self, segment: u64) {
-        let count = self.places.partition_point(|place| place.segment <= segment);
+        let count = self
+            .places
+            .partition_point(|place| place.segment <= segment);
         self.places.drain(..count);
         self.first = self.first.saturating_add(count as u64);
     }
 
     fn get(&self, index: u64) -> Option<Place> {
-        self.places.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
+        self.places
+            .get(usize::try_from(index.checked_sub(self.first)?).ok()?)
+            .copied()
     }
 }
 
@@ -73,23 +85,41 @@ impl Reader {
 
     /// Return the entries from `first` to `last` with their payloads, or as many as reach `limit_bytes`.
     /// They must be synced. It is an error if one has been deleted or damaged.
-    pub fn read_entries(&self, first: u64, last: u64, limit_bytes: usize) -> io::Result<Vec<Entry>> {
+    pub fn read_entries(
+        &self,
+        first: u64,
+        last: u64,
+        limit_bytes: usize,
+    ) -> io::Result<Vec<Entry>> {
         let (mut entries, mut size, mut open) = (Vec::new(), 0, None::<Segment>);
         for index in first..=last {
-            let gone = || io::Error::new(ErrorKind::NotFound, format!("entry {index} is no longer in the log"));
+            let gone = || {
+                io::Error::new(
+                    ErrorKind::NotFound,
+                    format!("entry {index} is no longer in the log"),
+                )
+            };
             let place = self.contents().places.get(index).ok_or_else(gone)?;
-            let segment = match open.take().filter(|segment| segment.number == place.segment) {
+            let segment = match open
+                .take()
+                .filter(|segment| segment.number == place.segment)
+            {
                 Some(segment) => open.insert(segment),
                 None => open.insert(Segment::open(&*self.directory, place.segment)?),
             };
             let offset = place.offset as usize;
-            let length = record_bytes(segment.bytes(offset, offset + RECORD_HEAD_BYTES)?).unwrap_or(0);
+            let length =
+                record_bytes(segment.bytes(offset, offset + RECORD_HEAD_BYTES)?).unwrap_or(0);
             let data = segment.bytes(offset, offset.saturating_add(length))?;
             match decode_record(data, place.chain, |_, payload| payload.to_vec().into()) {
                 Some((Record::Entry(entry), _)) if entry.index == index => entries.push(entry),
                 _ => {
-                    let path = format!("{}/{}", self.directory.label(), segment_name(place.segment));
-                    return Err(io::Error::new(ErrorKind::InvalidData, format!("{path} is damaged at byte {offset}")));
+                    let path =
+                        format!("{}/{}", self.directory.label(), segment_name(place.segment));
+                    return Err(io::Error::new(
+                        ErrorKind::InvalidData,
+                        format!("{path} is damaged at byte {offset}"),
+                    ));
                 }
             }
             size += length;
@@ -102,24 +132,43 @@ impl Reader {
 
     /// Return the file of the snapshot at `index`, or None if that snapshot has been superseded.
     pub fn read_snapshot(&self, index: u64) -> Result<Option<Vec<u8>>, SnapshotError> {
-        let Some(mark) = self.mark().filter(|mark| mark.snapshot.index == index) else { return Ok(None) };
+        let Some(mark) = self.mark().filter(|mark| mark.snapshot.index == index) else {
+            return Ok(None);
+        };
         let problem = match self.directory.read(&mark.name()) {
             Ok(file) if mark.matches(&file) => return Ok(Some(file)),
             Ok(_) => "is damaged".into(),
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => "is missing".into(),
-            Err(error) if error.raw_os_error() == Some(EIO) => format!("can't be read ({})", crate::explain(&error)),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) =>
+            {
+                "is missing".into()
+            }
+            Err(error) if error.raw_os_error() == Some(EIO) => {
+                format!("can't be read ({})", crate::explain(&error))
+            }
             Err(error) => return Err(SnapshotError::Io(error)),
         };
         if self.mark().as_ref() != Some(&mark) {
             return Ok(None);
         }
-        Err(SnapshotError::Bad(format!("{}/{} {problem}", self.directory.label(), mark.name())))
+        Err(SnapshotError::Bad(format!(
+            "{}/{} {problem}",
+            self.directory.label(),
+            mark.name()
+        )))
     }
 
     /// Return the total size of the log segments.
     pub fn wal_bytes(&self) -> io::Result<u64> {
-        let names = self.directory.list()?.into_iter().filter(|name| name.starts_with(SEGMENT_PREFIX));
+        let names = self
+            .directory
+            .list()?
+            .into_iter()
+            .filter(|name| name.starts_with(SEGMENT_PREFIX));
         // The store may delete a segment at any moment.
-        Ok(names.filter_map(|name| self.directory.size(&name).ok()).map(|size| size as u64).sum())
+        Ok(names
+            .filter_map(|name| self.directory.size(&name).ok())
+            .map(|size| size as u64)
+            .sum())
     }
 }

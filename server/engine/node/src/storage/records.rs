@@ -50,12 +50,21 @@ impl Header {
             narrow(self.length),
             narrow(self.segment_bytes),
         ];
-        with_crc([GROUP_MAGIC, long.as_flattened(), short.map(u32::to_be_bytes).as_flattened()].concat())
+        with_crc(
+            [
+                GROUP_MAGIC,
+                long.as_flattened(),
+                short.map(u32::to_be_bytes).as_flattened(),
+            ]
+            .concat(),
+        )
     }
 
     /// Return the header that `data` begins with, if it is valid and belongs to this log and position.
     pub fn decode(data: &[u8], offset: usize, log_id: u64, segment: u64) -> Option<Self> {
-        let head = data.get(..HEADER_BYTES).filter(|head| head.starts_with(GROUP_MAGIC))?;
+        let head = data
+            .get(..HEADER_BYTES)
+            .filter(|head| head.starts_with(GROUP_MAGIC))?;
         let mut fields = Fields(&without_crc(head)?[GROUP_MAGIC.len()..]);
         let header = Header {
             log_id: fields.u64()?,
@@ -68,7 +77,8 @@ impl Header {
             length: fields.size()?,
             segment_bytes: fields.size()?,
         };
-        ((header.log_id, header.segment, header.offset) == (log_id, segment, offset)).then_some(header)
+        ((header.log_id, header.segment, header.offset) == (log_id, segment, offset))
+            .then_some(header)
     }
 }
 
@@ -82,11 +92,18 @@ pub struct Mark {
 
 impl Mark {
     pub fn of(snapshot: Snapshot, file: &[u8]) -> Self {
-        Mark { snapshot, file_bytes: file.len() as u64, file_crc: crc32(file, 0) }
+        Mark {
+            snapshot,
+            file_bytes: file.len() as u64,
+            file_crc: crc32(file, 0),
+        }
     }
 
     pub fn name(&self) -> String {
-        format!("{SNAPSHOT_PREFIX}{:020}-{:08x}", self.snapshot.index, self.file_crc)
+        format!(
+            "{SNAPSHOT_PREFIX}{:020}-{:08x}",
+            self.snapshot.index, self.file_crc
+        )
     }
 
     pub fn matches(&self, file: &[u8]) -> bool {
@@ -116,7 +133,8 @@ pub fn align(offset: usize) -> usize {
 
 /// Return a segment's closing marker, which fills its last sector.
 pub fn encode_closing(log_id: u64, segment: u64) -> Vec<u8> {
-    let mut closing = with_crc([CLOSING_MAGIC, &log_id.to_be_bytes(), &segment.to_be_bytes()].concat());
+    let mut closing =
+        with_crc([CLOSING_MAGIC, &log_id.to_be_bytes(), &segment.to_be_bytes()].concat());
     closing.resize(SECTOR_BYTES, 0);
     closing
 }
@@ -133,7 +151,10 @@ impl Encoder {
     pub fn new(chain: u32, mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         buffer.resize(HEADER_BYTES, 0);
-        Encoder { chain, group: buffer }
+        Encoder {
+            chain,
+            group: buffer,
+        }
     }
 
     /// The size of the records so far.
@@ -143,30 +164,67 @@ impl Encoder {
 
     pub fn entry(&mut self, entry: &Entry) {
         let numbers = [entry.index, entry.term, entry.stamp].map(u64::to_be_bytes);
-        self.put(RECORD_ENTRY, &[numbers.as_flattened(), &[entry.kind], entry.payload.bytes()]);
+        self.put(
+            RECORD_ENTRY,
+            &[numbers.as_flattened(), &[entry.kind], entry.payload.bytes()],
+        );
     }
 
     pub fn hard_state(&mut self, HardState { term, vote }: HardState) {
-        self.put(RECORD_HARD_STATE, &[&term.to_be_bytes(), &[vote.is_some().into()], &vote.unwrap_or(0).to_be_bytes()]);
+        self.put(
+            RECORD_HARD_STATE,
+            &[
+                &term.to_be_bytes(),
+                &[vote.is_some().into()],
+                &vote.unwrap_or(0).to_be_bytes(),
+            ],
+        );
     }
 
     /// `kind` is `RECORD_MARK` or `RECORD_INSTALL`.
-    pub fn mark(&mut self, kind: u8, Mark { snapshot, file_bytes, file_crc }: &Mark) {
-        let Configuration { cluster_id, members, slots } = &snapshot.configuration;
-        let numbers = [snapshot.index, snapshot.term, snapshot.stamp, *file_bytes].map(u64::to_be_bytes);
-        let counts =
-            [*slots, cluster_id.len(), members.len()].map(|count| u8::try_from(count).expect("a small cluster"));
+    pub fn mark(
+        &mut self,
+        kind: u8,
+        Mark {
+            snapshot,
+            file_bytes,
+            file_crc,
+        }: &Mark,
+    ) {
+        let Configuration {
+            cluster_id,
+            members,
+            slots,
+        } = &snapshot.configuration;
+        let numbers =
+            [snapshot.index, snapshot.term, snapshot.stamp, *file_bytes].map(u64::to_be_bytes);
+        let counts = [*slots, cluster_id.len(), members.len()]
+            .map(|count| u8::try_from(count).expect("a small cluster"));
         self.put(
             kind,
-            &[numbers.as_flattened(), &file_crc.to_be_bytes(), &counts, cluster_id, &encode_members(members)],
+            &[
+                numbers.as_flattened(),
+                &file_crc.to_be_bytes(),
+                &counts,
+                cluster_id,
+                &encode_members(members),
+            ],
         );
     }
 
     fn put(&mut self, kind: u8, body: &[&[u8]]) {
-        let (begin, length) = (self.group.len(), body.iter().map(|part| part.len()).sum::<usize>());
+        let (begin, length) = (
+            self.group.len(),
+            body.iter().map(|part| part.len()).sum::<usize>(),
+        );
         self.group.push(kind);
-        self.group.extend(u32::try_from(length).expect("a record below 4 GiB").to_be_bytes());
-        body.iter().for_each(|part| self.group.extend_from_slice(part));
+        self.group.extend(
+            u32::try_from(length)
+                .expect("a record below 4 GiB")
+                .to_be_bytes(),
+        );
+        body.iter()
+            .for_each(|part| self.group.extend_from_slice(part));
         self.chain = crc32(&self.group[begin..], self.chain);
         self.group.extend(self.chain.to_be_bytes());
     }
@@ -182,24 +240,42 @@ impl Encoder {
 /// Return the size of the record that `head` begins, with its running CRC.
 pub fn record_bytes(head: &[u8]) -> Option<usize> {
     let mut fields = Fields(head);
-    fields.u8().and(fields.size())?.checked_add(RECORD_HEAD_BYTES + CRC_BYTES)
+    fields
+        .u8()
+        .and(fields.size())?
+        .checked_add(RECORD_HEAD_BYTES + CRC_BYTES)
 }
 
 /// Decode a whole record, and return it with the new running CRC, or None if it is corrupt. `payload_of`
 /// gets an entry's kind and payload.
-pub fn decode_record(data: &[u8], chain: u32, payload_of: impl Fn(u8, &[u8]) -> Payload) -> Option<(Record, u32)> {
+pub fn decode_record(
+    data: &[u8],
+    chain: u32,
+    payload_of: impl Fn(u8, &[u8]) -> Payload,
+) -> Option<(Record, u32)> {
     let (covered, stored) = data.split_last_chunk()?;
-    let chain = Some(crc32(covered, chain)).filter(|&chain| chain == u32::from_be_bytes(*stored))?;
+    let chain =
+        Some(crc32(covered, chain)).filter(|&chain| chain == u32::from_be_bytes(*stored))?;
     let mut fields = Fields(covered);
     let (kind, _) = (fields.u8()?, fields.size()?);
     let record = match kind {
         RECORD_ENTRY => {
-            let (index, term, stamp, kind) = (fields.u64()?, fields.u64()?, fields.u64()?, fields.u8()?);
-            Record::Entry(Entry { index, term, kind, stamp, payload: payload_of(kind, fields.0) })
+            let (index, term, stamp, kind) =
+                (fields.u64()?, fields.u64()?, fields.u64()?, fields.u8()?);
+            Record::Entry(Entry {
+                index,
+                term,
+                kind,
+                stamp,
+                payload: payload_of(kind, fields.0),
+            })
         }
         RECORD_HARD_STATE if fields.0.len() == HARD_STATE_HEAD_BYTES => {
             let (term, has_voted, vote) = (fields.u64()?, fields.bool()?, fields.u64()?);
-            Record::HardState(HardState { term, vote: has_voted.then_some(vote) })
+            Record::HardState(HardState {
+                term,
+                vote: has_voted.then_some(vote),
+            })
         }
         RECORD_MARK => Record::Mark(decode_mark(fields)?),
         RECORD_INSTALL => Record::Install(decode_mark(fields)?),
@@ -213,7 +289,21 @@ fn decode_mark(mut fields: Fields) -> Option<Mark> {
     let (file_bytes, file_crc) = (fields.u64()?, fields.u32()?);
     let [slots, id_bytes, count] = fields.array()?.map(usize::from);
     let cluster_id = fields.take(id_bytes)?.into();
-    let members = (fields.0.len() == count * MEMBER_HEAD_BYTES).then(|| decode_members(fields.0))?;
-    let configuration = Configuration { cluster_id, members, slots };
-    Some(Mark { snapshot: Snapshot { index, term, stamp, configuration }, file_bytes, file_crc })
+    let members =
+        (fields.0.len() == count * MEMBER_HEAD_BYTES).then(|| decode_members(fields.0))?;
+    let configuration = Configuration {
+        cluster_id,
+        members,
+        slots,
+    };
+    Some(Mark {
+        snapshot: Snapshot {
+            index,
+            term,
+            stamp,
+            configuration,
+        },
+        file_bytes,
+        file_crc,
+    })
 }

@@ -9,30 +9,53 @@ use crate::formats_gen::{IDENTITY_FILE, SEGMENT_PREFIX, SNAPSHOT_PREFIX};
 use crate::raft::state::Restored;
 
 /// Return the directory's identity, and create one if the directory is new.
-pub fn identify(directory: &dyn Directory, entropy: &mut dyn FnMut() -> u64) -> Result<Identity, OpenError> {
+pub fn identify(
+    directory: &dyn Directory,
+    entropy: &mut dyn FnMut() -> u64,
+) -> Result<Identity, OpenError> {
     if let Some(identity) = read_identity(directory)? {
         return Ok(identity);
     }
-    if directory.list()?.iter().any(|name| name.starts_with(SEGMENT_PREFIX) || name.starts_with(SNAPSHOT_PREFIX)) {
+    if directory
+        .list()?
+        .iter()
+        .any(|name| name.starts_with(SEGMENT_PREFIX) || name.starts_with(SNAPSHOT_PREFIX))
+    {
         return Err(OpenError::lost(format!(
             "{} has a log, but its file {IDENTITY_FILE} is missing",
             directory.label()
         )));
     }
-    let mut draw = || std::iter::repeat_with(&mut *entropy).find(|&number| number > 0).unwrap_or_default();
-    let identity = Identity { node_id: draw(), log_id: draw(), ..Identity::default() };
+    let mut draw = || {
+        std::iter::repeat_with(&mut *entropy)
+            .find(|&number| number > 0)
+            .unwrap_or_default()
+    };
+    let identity = Identity {
+        node_id: draw(),
+        log_id: draw(),
+        ..Identity::default()
+    };
     write_identity(directory, &identity)?;
     Ok(identity)
 }
 
 /// Return the contents of the snapshot file that the log's mark names.
 pub fn marked_snapshot(directory: &dyn Directory, mark: &Mark) -> Result<Vec<u8>, OpenError> {
-    let what = match directory.has(&mark.name())?.then(|| directory.read(&mark.name())).transpose()? {
+    let what = match directory
+        .has(&mark.name())?
+        .then(|| directory.read(&mark.name()))
+        .transpose()?
+    {
         Some(data) if mark.matches(&data) => return Ok(data),
         Some(_) => "damaged",
         None => "missing",
     };
-    Err(OpenError::lost(format!("{}/{}, the node's snapshot, is {what}", directory.label(), mark.name())))
+    Err(OpenError::lost(format!(
+        "{}/{}, the node's snapshot, is {what}",
+        directory.label(),
+        mark.name()
+    )))
 }
 
 /// Take the Raft state out of the log, which must continue its snapshot without a gap.
@@ -41,10 +64,17 @@ pub fn restored_state(
     replay: &mut Replay,
     identity: &Identity,
 ) -> Result<Restored, OpenError> {
-    let (snapshot, label) = (replay.mark.as_ref().map(|mark| mark.snapshot.clone()), directory.label());
+    let (snapshot, label) = (
+        replay.mark.as_ref().map(|mark| mark.snapshot.clone()),
+        directory.label(),
+    );
     let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
     let mut entries = std::mem::take(&mut replay.entries);
-    let first = entries.first().map_or(base.max(replay.last_index).saturating_add(1), |entry| entry.index);
+    let first = entries
+        .first()
+        .map_or(base.max(replay.last_index).saturating_add(1), |entry| {
+            entry.index
+        });
     if first.saturating_sub(1) > base {
         return Err(OpenError::lost(format!(
             "the log in {label} begins at entry {first}, but its snapshot ends at entry {base}, so the entries \
@@ -53,8 +83,14 @@ pub fn restored_state(
     }
     if identity.has_log && snapshot.is_none() && entries.is_empty() {
         let cluster = hex(&identity.cluster_id);
-        return Err(OpenError::lost(format!("{label} belongs to a node of cluster {cluster}, but its log is missing")));
+        return Err(OpenError::lost(format!(
+            "{label} belongs to a node of cluster {cluster}, but its log is missing"
+        )));
     }
     entries.retain(|entry| entry.index > base);
-    Ok(Restored { hard_state: replay.hard_state, snapshot, entries })
+    Ok(Restored {
+        hard_state: replay.hard_state,
+        snapshot,
+        entries,
+    })
 }

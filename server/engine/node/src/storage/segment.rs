@@ -24,7 +24,14 @@ pub struct Segment<'a> {
 impl<'a> Segment<'a> {
     pub fn open(directory: &'a dyn Directory, number: u64) -> io::Result<Self> {
         let name = segment_name(number);
-        Ok(Segment { number, size: directory.size(&name)?, directory, name, window: Vec::new(), window_at: 0 })
+        Ok(Segment {
+            number,
+            size: directory.size(&name)?,
+            directory,
+            name,
+            window: Vec::new(),
+            window_at: 0,
+        })
     }
 
     /// Return the bytes from `begin` to `end`, or to the end of the file. The window grows to hold them.
@@ -35,15 +42,23 @@ impl<'a> Segment<'a> {
         }
         if begin < self.window_at || end > self.window_at + self.window.len() {
             self.window_at = begin;
-            self.window.resize(end.max(begin + WINDOW_BYTES).min(self.size) - begin, 0);
-            self.directory.read_at(&self.name, begin, &mut self.window).inspect_err(|_| self.window_at = self.size)?;
+            self.window
+                .resize(end.max(begin + WINDOW_BYTES).min(self.size) - begin, 0);
+            self.directory
+                .read_at(&self.name, begin, &mut self.window)
+                .inspect_err(|_| self.window_at = self.size)?;
         }
         Ok(&self.window[begin - self.window_at..end - self.window_at])
     }
 
     pub fn header(&mut self, offset: usize, log_id: u64) -> io::Result<Option<Header>> {
         let number = self.number;
-        Ok(Header::decode(self.bytes(offset, offset + HEADER_BYTES)?, offset, log_id, number))
+        Ok(Header::decode(
+            self.bytes(offset, offset + HEADER_BYTES)?,
+            offset,
+            log_id,
+            number,
+        ))
     }
 
     /// Return the start of each window, from the last one to the first.
@@ -54,8 +69,14 @@ impl<'a> Segment<'a> {
     pub fn last_header(&mut self, log_id: u64) -> io::Result<Option<Header>> {
         for begin in self.windows_backwards() {
             let number = self.number;
-            let mut sectors = self.bytes(begin, begin + WINDOW_BYTES)?.chunks(SECTOR_BYTES).enumerate().rev();
-            let found = sectors.find_map(|(at, data)| Header::decode(data, begin + at * SECTOR_BYTES, log_id, number));
+            let mut sectors = self
+                .bytes(begin, begin + WINDOW_BYTES)?
+                .chunks(SECTOR_BYTES)
+                .enumerate()
+                .rev();
+            let found = sectors.find_map(|(at, data)| {
+                Header::decode(data, begin + at * SECTOR_BYTES, log_id, number)
+            });
             if found.is_some() {
                 return Ok(found);
             }
@@ -65,11 +86,20 @@ impl<'a> Segment<'a> {
 
     /// Return the offset after the last byte that isn't zero, or `from` if that is further on.
     pub fn end_of_data(&mut self, from: usize) -> io::Result<usize> {
-        for begin in self.windows_backwards().take_while(|begin| begin + WINDOW_BYTES > from) {
+        for begin in self
+            .windows_backwards()
+            .take_while(|begin| begin + WINDOW_BYTES > from)
+        {
             let data = self.bytes(begin, begin + WINDOW_BYTES)?;
             // Unlike a search, this is vectorised.
             if data.iter().fold(0, |all, byte| all | byte) != 0 {
-                return Ok(from.max(begin + data.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)));
+                return Ok(from.max(
+                    begin
+                        + data
+                            .iter()
+                            .rposition(|&byte| byte != 0)
+                            .map_or(0, |last| last + 1),
+                ));
             }
         }
         Ok(from)

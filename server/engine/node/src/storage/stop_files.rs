@@ -3,7 +3,9 @@
 use std::io;
 
 use super::directory::{Directory, OpenError, START_EMPTY};
-use crate::formats_gen::{RETIRED_FILE, STOPPED_COPIED_FILE, STOPPED_GAVE_WAY_FILE, STOPPED_REPLACED_FILE};
+use crate::formats_gen::{
+    RETIRED_FILE, STOPPED_COPIED_FILE, STOPPED_GAVE_WAY_FILE, STOPPED_REPLACED_FILE,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum StopFile {
@@ -14,10 +16,20 @@ pub enum StopFile {
 }
 
 impl StopFile {
-    pub const ALL: [StopFile; 4] = [StopFile::Retired, StopFile::Replaced, StopFile::GaveWay, StopFile::Copied];
+    pub const ALL: [StopFile; 4] = [
+        StopFile::Retired,
+        StopFile::Replaced,
+        StopFile::GaveWay,
+        StopFile::Copied,
+    ];
 
     pub fn name(self) -> &'static str {
-        [RETIRED_FILE, STOPPED_REPLACED_FILE, STOPPED_GAVE_WAY_FILE, STOPPED_COPIED_FILE][self as usize]
+        [
+            RETIRED_FILE,
+            STOPPED_REPLACED_FILE,
+            STOPPED_GAVE_WAY_FILE,
+            STOPPED_COPIED_FILE,
+        ][self as usize]
     }
 
     /// Return why the node has stopped, and what to do about it.
@@ -62,7 +74,11 @@ pub fn write_stop_file(directory: &dyn Directory, file: StopFile) -> io::Result<
 
 /// Let the node start again. The directory must already belong to a new cluster.
 pub fn remove_stop_files(directory: &dyn Directory) -> io::Result<()> {
-    for name in directory.list()?.iter().filter(|&name| StopFile::ALL.iter().any(|file| file.name() == name)) {
+    for name in directory
+        .list()?
+        .iter()
+        .filter(|&name| StopFile::ALL.iter().any(|file| file.name() == name))
+    {
         directory.unlink(name)?;
         directory.sync_directory()?;
     }
@@ -71,9 +87,20 @@ pub fn remove_stop_files(directory: &dyn Directory) -> io::Result<()> {
 
 pub fn refuse_if_stopped(directory: &dyn Directory) -> Result<(), OpenError> {
     let names = directory.list()?;
-    let Some(file) = StopFile::ALL.into_iter().find(|file| names.iter().any(|name| name == file.name())) else {
+    let Some(file) = StopFile::ALL
+        .into_iter()
+        .find(|file| names.iter().any(|name| name == file.name()))
+    else {
         return Ok(());
     };
-    let state = if file == StopFile::Retired { "retired" } else { "stopped" };
-    Err(OpenError::Unusable(format!("data directory {} is {state}: {}", directory.label(), file.reason())))
+    let state = if file == StopFile::Retired {
+        "retired"
+    } else {
+        "stopped"
+    };
+    Err(OpenError::Unusable(format!(
+        "data directory {} is {state}: {}",
+        directory.label(),
+        file.reason()
+    )))
 }

@@ -35,7 +35,10 @@ pub struct Sizes {
 
 impl Default for Sizes {
     fn default() -> Self {
-        Sizes { first: 4 << 20, largest: 16 << 20 }
+        Sizes {
+            first: 4 << 20,
+            largest: 16 << 20,
+        }
     }
 }
 
@@ -104,11 +107,24 @@ impl Store {
     ) -> Result<Opened, OpenError> {
         let identity = identify(&*directory, entropy)?;
         let mut log = read_log(&*directory, identity.log_id)?;
-        let snapshot_file = log.replay.mark.as_ref().map(|mark| marked_snapshot(&*directory, mark)).transpose()?;
+        let snapshot_file = log
+            .replay
+            .mark
+            .as_ref()
+            .map(|mark| marked_snapshot(&*directory, mark))
+            .transpose()?;
         let restored = restored_state(&*directory, &mut log.replay, &identity)?;
         check(&restored, snapshot_file.as_deref())?;
-        let contents = Contents { mark: log.replay.mark.take(), places: take(&mut log.replay.places) };
-        let highest_of = |segment| (segment, log.replay.highest.get(&segment).copied().unwrap_or(0));
+        let contents = Contents {
+            mark: log.replay.mark.take(),
+            places: take(&mut log.replay.places),
+        };
+        let highest_of = |segment| {
+            (
+                segment,
+                log.replay.highest.get(&segment).copied().unwrap_or(0),
+            )
+        };
         let mut store = Store {
             identity,
             notes: Vec::new(),
@@ -118,7 +134,10 @@ impl Store {
             }),
             room: Arc::new(|| usize::MAX),
             outwait: Box::new(Some),
-            reader: Reader { directory, contents: Arc::new(Mutex::new(contents)) },
+            reader: Reader {
+                directory,
+                contents: Arc::new(Mutex::new(contents)),
+            },
             sizes,
             hard_state: log.replay.hard_state,
             position: log.position,
@@ -133,8 +152,15 @@ impl Store {
             buffer: Vec::new(),
         };
         store.begin(&log)?;
-        store.note_log(cluster_id(restored.snapshot.as_ref(), [&restored.entries[..]]))?;
-        Ok(Opened { store, restored, snapshot_file })
+        store.note_log(cluster_id(
+            restored.snapshot.as_ref(),
+            [&restored.entries[..]],
+        ))?;
+        Ok(Opened {
+            store,
+            restored,
+            snapshot_file,
+        })
     }
 
     pub fn directory(&self) -> &Arc<dyn Directory> {
@@ -154,18 +180,28 @@ impl Store {
     /// Write `saves` in order as one group, and sync them. Only the first may have a snapshot, and
     /// `install` is then its file.
     pub fn write(&mut self, saves: &[Save], install: Option<&[u8]>) -> io::Result<()> {
-        let snapshots = saves.iter().enumerate().filter(|(_, save)| save.snapshot.is_some());
+        let snapshots = saves
+            .iter()
+            .enumerate()
+            .filter(|(_, save)| save.snapshot.is_some());
         assert!(
             snapshots.map(|(place, _)| place).eq(install.map(|_| 0)),
             "a snapshot must begin a group, with its file"
         );
         let snapshot = saves.first().and_then(|save| save.snapshot.clone());
-        let stage =
-            |snapshot: Snapshot, file| self.patiently(|| stage_snapshot(&**self.directory(), snapshot.clone(), file));
-        let mark = snapshot.zip(install).map(|(snapshot, file)| stage(snapshot, file)).transpose()?;
+        let stage = |snapshot: Snapshot, file| {
+            self.patiently(|| stage_snapshot(&**self.directory(), snapshot.clone(), file))
+        };
+        let mark = snapshot
+            .zip(install)
+            .map(|(snapshot, file)| stage(snapshot, file))
+            .transpose()?;
         let entries = saves.iter().flat_map(|save| &save.entries);
-        let entry_bytes: usize = entries.map(|entry| ENTRY_OVERHEAD + entry.payload.length()).sum();
-        let need = entry_bytes + HARD_STATE_BYTES * saves.len() + MARK_BYTES * usize::from(mark.is_some());
+        let entry_bytes: usize = entries
+            .map(|entry| ENTRY_OVERHEAD + entry.payload.length())
+            .sum();
+        let need =
+            entry_bytes + HARD_STATE_BYTES * saves.len() + MARK_BYTES * usize::from(mark.is_some());
         let (mut encoder, mut places) = (self.begin_group(need)?, Vec::new());
         for save in saves {
             // The term and vote come first, so that an interrupted write never leaves entries without them.
@@ -177,7 +213,14 @@ impl Store {
             }
             for entry in &save.entries {
                 let offset = (self.offset + HEADER_BYTES + encoder.length()) as u32;
-                places.push((entry.index, Place { segment: self.segment, offset, chain: encoder.chain }));
+                places.push((
+                    entry.index,
+                    Place {
+                        segment: self.segment,
+                        offset,
+                        chain: encoder.chain,
+                    },
+                ));
                 encoder.entry(entry);
             }
         }
@@ -190,9 +233,16 @@ impl Store {
     /// Make a staged snapshot the current one, and delete the previous one. If a newer snapshot was
     /// installed in the meantime, the staged one is deleted instead.
     pub fn mark_snapshot(&mut self, mark: Mark) -> io::Result<()> {
-        if let Some(held) = self.reader.mark().filter(|held| held.snapshot.index > mark.snapshot.index || *held == mark)
+        if let Some(held) = self
+            .reader
+            .mark()
+            .filter(|held| held.snapshot.index > mark.snapshot.index || *held == mark)
         {
-            return if mark.name() == held.name() { Ok(()) } else { self.directory().unlink(&mark.name()) };
+            return if mark.name() == held.name() {
+                Ok(())
+            } else {
+                self.directory().unlink(&mark.name())
+            };
         }
         let mut encoder = self.begin_group(MARK_BYTES)?;
         encoder.mark(RECORD_MARK, &mark);
@@ -218,7 +268,10 @@ impl Store {
 
     /// Record that this node has contacted a cluster, so that it never founds one.
     pub fn note_cluster(&mut self, cluster_id: Vec<u8>) -> io::Result<()> {
-        self.identify(Identity { cluster_id, ..self.identity })
+        self.identify(Identity {
+            cluster_id,
+            ..self.identity
+        })
     }
 
     /// Make a file that nothing refers to yet, as often as `outwait` allows.
@@ -242,8 +295,15 @@ impl Store {
             return;
         }
         drop(spare);
-        let (directory, spare, room) = (self.directory().clone(), self.spare.clone(), self.room.clone());
-        let mut sizes = vec![self.next_bytes().max(self.sizes.first), self.next_bytes().min(self.sizes.first)];
+        let (directory, spare, room) = (
+            self.directory().clone(),
+            self.spare.clone(),
+            self.room.clone(),
+        );
+        let mut sizes = vec![
+            self.next_bytes().max(self.sizes.first),
+            self.next_bytes().min(self.sizes.first),
+        ];
         sizes.dedup();
         self.wait = Some((self.in_background)(Box::new(move || {
             // If space is short, the smallest size may still fit.
@@ -269,7 +329,8 @@ impl Store {
         if !log.segments.is_empty() {
             // After a failed sync, the system may return data that is not on disk.
             let name = segment_name(self.segment);
-            self.directory().write_at(&name, log.last_group, &log.last_bytes)?;
+            self.directory()
+                .write_at(&name, log.last_group, &log.last_bytes)?;
             self.directory().sync(&name)?;
         }
         if let [.., previous, _] = log.segments[..] {
@@ -285,7 +346,14 @@ impl Store {
         self.finish_group(encoder)
     }
 
-    fn keep_aside(&mut self, &Torn { segment, offset, length }: &Torn) -> io::Result<()> {
+    fn keep_aside(
+        &mut self,
+        &Torn {
+            segment,
+            offset,
+            length,
+        }: &Torn,
+    ) -> io::Result<()> {
         let (directory, source) = (&self.reader.directory, segment_name(segment));
         let name = format!("{TORN_PREFIX}{segment:012}-{offset}");
         directory.put(&name, &directory.read_part(&source, offset, length)?)?;
@@ -294,15 +362,23 @@ impl Store {
              {offset} and moved to {}/{name}",
             directory.label()
         ));
-        let kept: Vec<String> = directory.list()?.into_iter().filter(|name| is_torn(name)).collect();
-        kept[..kept.len().saturating_sub(KEPT_TORN)].iter().try_for_each(|old| directory.unlink(old))
+        let kept: Vec<String> = directory
+            .list()?
+            .into_iter()
+            .filter(|name| is_torn(name))
+            .collect();
+        kept[..kept.len().saturating_sub(KEPT_TORN)]
+            .iter()
+            .try_for_each(|old| directory.unlink(old))
     }
 
     fn clean(&self, surplus: &[u64]) -> io::Result<()> {
         let held = self.reader.mark().map(|mark| mark.name());
         let is_litter = |name: &String| is_leftover(name) && Some(name) != held.as_ref();
         let litter = self.directory().list()?.into_iter().filter(is_litter);
-        litter.chain(surplus.iter().copied().map(segment_name)).try_for_each(|name| self.directory().unlink(&name))
+        litter
+            .chain(surplus.iter().copied().map(segment_name))
+            .try_for_each(|name| self.directory().unlink(&name))
     }
 
     // Groups
@@ -311,10 +387,14 @@ impl Store {
     fn begin_group(&mut self, need: usize) -> io::Result<Encoder> {
         // After a failed write or sync, the state on disk is unknown until recovery has read it.
         if std::mem::replace(&mut self.is_broken, true) {
-            return Err(io::Error::other("a write failed, nothing more can be written"));
+            return Err(io::Error::other(
+                "a write failed, nothing more can be written",
+            ));
         }
         if self.offset + align(HEADER_BYTES + need) > self.capacity {
-            self.next_segment(align(HEADER_BYTES + need + HARD_STATE_BYTES + MARK_BYTES) + SECTOR_BYTES)?;
+            self.next_segment(
+                align(HEADER_BYTES + need + HARD_STATE_BYTES + MARK_BYTES) + SECTOR_BYTES,
+            )?;
         }
         let mut encoder = Encoder::new(self.position.chain, take(&mut self.buffer));
         if self.offset == 0 {
@@ -346,7 +426,12 @@ impl Store {
         if group.capacity() <= BUFFER_BYTES_KEPT {
             self.buffer = group;
         }
-        self.position = Position { segment: self.segment, end: header.end(), group: header.group, chain };
+        self.position = Position {
+            segment: self.segment,
+            end: header.end(),
+            group: header.group,
+            chain,
+        };
         if self.segment > held.segment && held.segment > 0 {
             self.close(held.segment)?;
         }
@@ -360,13 +445,25 @@ impl Store {
     /// so it fits on a full disk.
     fn close(&self, segment: u64) -> io::Result<()> {
         let (directory, name) = (self.directory(), segment_name(segment));
-        let offset = directory.size(&name)?.checked_sub(SECTOR_BYTES).ok_or(ErrorKind::UnexpectedEof)?;
-        directory.write_at(&name, offset, &encode_closing(self.identity.log_id, segment))?;
+        let offset = directory
+            .size(&name)?
+            .checked_sub(SECTOR_BYTES)
+            .ok_or(ErrorKind::UnexpectedEof)?;
+        directory.write_at(
+            &name,
+            offset,
+            &encode_closing(self.identity.log_id, segment),
+        )?;
         directory.sync(&name)
     }
 
     /// Update the state in memory after a write, and delete obsolete files.
-    fn follow(&mut self, saves: &[Save], mark: Option<Mark>, places: Vec<(u64, Place)>) -> io::Result<()> {
+    fn follow(
+        &mut self,
+        saves: &[Save],
+        mark: Option<Mark>,
+        places: Vec<(u64, Place)>,
+    ) -> io::Result<()> {
         let mut contents = self.reader.contents();
         if mark.is_some() {
             self.highest.values_mut().for_each(|highest| *highest = 0);
@@ -375,11 +472,20 @@ impl Store {
         for (index, place) in places {
             contents.places.put(index, place);
             self.last_index = index;
-            self.highest.entry(self.segment).and_modify(|highest| *highest = index.max(*highest));
+            self.highest
+                .entry(self.segment)
+                .and_modify(|highest| *highest = index.max(*highest));
         }
         drop(contents);
-        self.hard_state = saves.iter().rev().find_map(|save| save.hard_state).unwrap_or(self.hard_state);
-        let found = cluster_id(mark.as_ref().map(|mark| &mark.snapshot), saves.iter().map(|save| &save.entries[..]));
+        self.hard_state = saves
+            .iter()
+            .rev()
+            .find_map(|save| save.hard_state)
+            .unwrap_or(self.hard_state);
+        let found = cluster_id(
+            mark.as_ref().map(|mark| &mark.snapshot),
+            saves.iter().map(|save| &save.entries[..]),
+        );
         if let Some(mark) = mark {
             let index = mark.snapshot.index;
             self.replace_mark(mark)?;
@@ -390,7 +496,13 @@ impl Store {
 
     fn replace_mark(&mut self, mark: Mark) -> io::Result<()> {
         let name = mark.name();
-        let old = self.reader.contents().mark.replace(mark).map(|old| old.name()).filter(|old| *old != name);
+        let old = self
+            .reader
+            .contents()
+            .mark
+            .replace(mark)
+            .map(|old| old.name())
+            .filter(|old| *old != name);
         match old.map(|old| self.directory().unlink(&old)) {
             Some(Err(error)) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Ok(()),
@@ -405,18 +517,26 @@ impl Store {
         }
         if lock(&self.spare).bytes < need {
             // The log waits for this file, which may also use the space that `room` keeps free.
-            self.patiently(|| make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first)))?;
+            self.patiently(|| {
+                make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first))
+            })?;
         }
         self.segment = next_number(self.segment)?;
         // The new name may need a new block in the directory.
-        self.patiently(|| self.directory().rename(SPARE_FILE, &segment_name(self.segment)))?;
+        self.patiently(|| {
+            self.directory()
+                .rename(SPARE_FILE, &segment_name(self.segment))
+        })?;
         self.directory().sync_directory()?;
         (self.capacity, self.offset) = (take(&mut lock(&self.spare).bytes) - SECTOR_BYTES, 0);
         Ok(())
     }
 
     fn next_bytes(&self) -> usize {
-        self.sizes.first.max(2 * (self.capacity + SECTOR_BYTES)).min(self.sizes.largest)
+        self.sizes
+            .first
+            .max(2 * (self.capacity + SECTOR_BYTES))
+            .min(self.sizes.largest)
     }
 
     // Identity
@@ -426,7 +546,11 @@ impl Store {
         if cluster_id.is_empty() {
             return Ok(());
         }
-        self.identify(Identity { cluster_id, has_log: true, ..self.identity })
+        self.identify(Identity {
+            cluster_id,
+            has_log: true,
+            ..self.identity
+        })
     }
 
     fn identify(&mut self, identity: Identity) -> io::Result<()> {
@@ -440,16 +564,24 @@ impl Store {
 
 /// Write and sync a snapshot file, which takes effect once `Store::mark_snapshot` is called. This may run
 /// beside the store's own calls. If it fails, no partial file is left.
-pub fn stage_snapshot(directory: &dyn Directory, snapshot: Snapshot, file: &[u8]) -> io::Result<Mark> {
+pub fn stage_snapshot(
+    directory: &dyn Directory,
+    snapshot: Snapshot,
+    file: &[u8],
+) -> io::Result<Mark> {
     let mark = Mark::of(snapshot, file);
-    let discard = |_: &io::Error| _ = directory.unlink(&format!("{}{TEMPORARY_SUFFIX}", mark.name()));
+    let discard =
+        |_: &io::Error| _ = directory.unlink(&format!("{}{TEMPORARY_SUFFIX}", mark.name()));
     directory.put(&mark.name(), file).inspect_err(discard)?;
     Ok(mark)
 }
 
 /// Return whether an error means that the disk is full.
 pub fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
 }
 
 fn lock(spare: &Mutex<Spare>) -> MutexGuard<'_, Spare> {
@@ -458,7 +590,9 @@ fn lock(spare: &Mutex<Spare>) -> MutexGuard<'_, Spare> {
 
 fn make_spare(directory: &dyn Directory, spare: &Mutex<Spare>, size: usize) -> io::Result<()> {
     lock(spare).bytes = 0;
-    let made = directory.create(SPARE_FILE, size).and_then(|()| directory.sync(SPARE_FILE));
+    let made = directory
+        .create(SPARE_FILE, size)
+        .and_then(|()| directory.sync(SPARE_FILE));
     made.inspect_err(|_| _ = directory.unlink(SPARE_FILE))?;
     let mut spare = lock(spare);
     (spare.bytes, spare.shortage) = (size, None);
@@ -466,13 +600,30 @@ fn make_spare(directory: &dyn Directory, spare: &Mutex<Spare>, size: usize) -> i
 }
 
 fn next_number(number: u64) -> io::Result<u64> {
-    number.checked_add(1).ok_or_else(|| io::Error::other("the log has used up its sequence numbers"))
+    number
+        .checked_add(1)
+        .ok_or_else(|| io::Error::other("the log has used up its sequence numbers"))
 }
 
 /// Return the cluster id recorded in the log, or nothing if it isn't known yet.
-fn cluster_id<'a>(snapshot: Option<&Snapshot>, runs: impl IntoIterator<Item = &'a [Entry]>) -> Vec<u8> {
-    match runs.into_iter().filter_map(<[Entry]>::first).find(|entry| entry.kind == FOUND) {
-        Some(entry) => entry.payload.bytes().iter().copied().take(CLUSTER_ID_BYTES).collect(),
-        None => snapshot.map_or(Vec::new(), |snapshot| snapshot.configuration.cluster_id.clone()),
+fn cluster_id<'a>(
+    snapshot: Option<&Snapshot>,
+    runs: impl IntoIterator<Item = &'a [Entry]>,
+) -> Vec<u8> {
+    match runs
+        .into_iter()
+        .filter_map(<[Entry]>::first)
+        .find(|entry| entry.kind == FOUND)
+    {
+        Some(entry) => entry
+            .payload
+            .bytes()
+            .iter()
+            .copied()
+            .take(CLUSTER_ID_BYTES)
+            .collect(),
+        None => snapshot.map_or(Vec::new(), |snapshot| {
+            snapshot.configuration.cluster_id.clone()
+        }),
     }
 }

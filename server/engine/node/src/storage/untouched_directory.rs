@@ -26,9 +26,19 @@ impl UntouchedDirectory {
         let mut files = BTreeMap::new();
         for name in below.list()? {
             let size = below.size(&name)?;
-            files.insert(name.clone(), File { original: Some((name, size)), size, writes: Vec::new() });
+            files.insert(
+                name.clone(),
+                File {
+                    original: Some((name, size)),
+                    size,
+                    writes: Vec::new(),
+                },
+            );
         }
-        Ok(UntouchedDirectory { below: Some(below), files: Mutex::new(files) })
+        Ok(UntouchedDirectory {
+            below: Some(below),
+            files: Mutex::new(files),
+        })
     }
 
     fn files(&self) -> MutexGuard<'_, BTreeMap<String, File>> {
@@ -57,7 +67,11 @@ impl Directory for UntouchedDirectory {
         }
         buffer.fill(0);
         if let (Some(below), Some((original, size))) = (&self.below, &file.original) {
-            below.read_at(original, offset, &mut buffer[..end.min(*size).saturating_sub(offset)])?;
+            below.read_at(
+                original,
+                offset,
+                &mut buffer[..end.min(*size).saturating_sub(offset)],
+            )?;
         }
         for (at, data) in &file.writes {
             let (from, to) = (offset.max(*at), end.min(at + data.len()));
@@ -69,7 +83,13 @@ impl Directory for UntouchedDirectory {
     }
 
     fn create(&self, name: &str, size: usize) -> io::Result<()> {
-        self.files().insert(name.into(), File { size, ..File::default() });
+        self.files().insert(
+            name.into(),
+            File {
+                size,
+                ..File::default()
+            },
+        );
         Ok(())
     }
 
@@ -93,7 +113,10 @@ impl Directory for UntouchedDirectory {
     }
 
     fn unlink(&self, name: &str) -> io::Result<()> {
-        self.files().remove(name).map(drop).ok_or(ErrorKind::NotFound.into())
+        self.files()
+            .remove(name)
+            .map(drop)
+            .ok_or(ErrorKind::NotFound.into())
     }
 
     fn sync_directory(&self) -> io::Result<()> {

@@ -55,7 +55,10 @@ impl Replay {
             // The entry may come before the first known one, because old segments are deleted.
             let kept = entry.index.saturating_sub(first.index);
             if kept > self.entries.len() as u64 {
-                return Err(format!("entry {} follows {} to {}", entry.index, first.index, last.index));
+                return Err(format!(
+                    "entry {} follows {} to {}",
+                    entry.index, first.index, last.index
+                ));
             }
             self.entries.truncate(kept as usize);
         }
@@ -104,15 +107,26 @@ impl From<io::Error> for Failure {
 }
 
 fn segments_of(directory: &dyn Directory) -> io::Result<Vec<u64>> {
-    let number_of =
-        |name: String| name.strip_prefix(SEGMENT_PREFIX)?.parse().ok().filter(|&it| segment_name(it) == name);
-    let mut numbers: Vec<u64> = directory.list()?.into_iter().filter_map(number_of).collect();
+    let number_of = |name: String| {
+        name.strip_prefix(SEGMENT_PREFIX)?
+            .parse()
+            .ok()
+            .filter(|&it| segment_name(it) == name)
+    };
+    let mut numbers: Vec<u64> = directory
+        .list()?
+        .into_iter()
+        .filter_map(number_of)
+        .collect();
     numbers.sort_unstable();
     Ok(numbers)
 }
 
 fn beginning(log_id: u64) -> Position {
-    Position { chain: log_id as u32, ..Position::default() }
+    Position {
+        chain: log_id as u32,
+        ..Position::default()
+    }
 }
 
 /// Read the entire log. It is an error if any data before the last group is corrupt. Only the last group can be an
@@ -127,22 +141,53 @@ pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, Ope
             found = Some((segment, last));
             break;
         }
-        headless.push(Torn { segment: number, offset: 0, length: segment.end_of_data(0)? });
+        headless.push(Torn {
+            segment: number,
+            offset: 0,
+            length: segment.end_of_data(0)?,
+        });
     }
-    let oldest_of_several = headless.last().filter(|_| headless.len() > 1).map(|tail| tail.segment);
-    let mut torn: Vec<Torn> = headless.into_iter().filter(|tail| tail.length > 0).collect();
+    let oldest_of_several = headless
+        .last()
+        .filter(|_| headless.len() > 1)
+        .map(|tail| tail.segment);
+    let mut torn: Vec<Torn> = headless
+        .into_iter()
+        .filter(|tail| tail.length > 0)
+        .collect();
     let Some((mut segment, last)) = found else {
         if !matches!(numbers[..], [] | [1]) {
-            return Err(refusal(directory, numbers[0], 0, "the whole log is unreadable"));
+            return Err(refusal(
+                directory,
+                numbers[0],
+                0,
+                "the whole log is unreadable",
+            ));
         }
-        return Ok(Recovered { position: beginning(log_id), torn, surplus: numbers, ..Recovered::default() });
+        return Ok(Recovered {
+            position: beginning(log_id),
+            torn,
+            surplus: numbers,
+            ..Recovered::default()
+        });
     };
     if let Some(number) = oldest_of_several {
-        return Err(refusal(directory, number, 0, "the whole file is unreadable"));
+        return Err(refusal(
+            directory,
+            number,
+            0,
+            "the whole file is unreadable",
+        ));
     }
     if segment.is_closed(log_id)? {
-        let path = format!("{}/{}", directory.label(), segment_name(last.segment.saturating_add(1)));
-        let problem = format!("{path} is missing or unreadable, although the previous segment says that it exists");
+        let path = format!(
+            "{}/{}",
+            directory.label(),
+            segment_name(last.segment.saturating_add(1))
+        );
+        let problem = format!(
+            "{path} is missing or unreadable, although the previous segment says that it exists"
+        );
         return Err(OpenError::lost(problem));
     }
     let mut first = last.segment;
@@ -150,21 +195,47 @@ pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, Ope
         first -= 1;
     }
     let (position, replay) = (beginning(log_id), Replay::default());
-    let mut reader = Reader { directory, log_id, replay, segment: first, position, is_begun: first == 1 };
+    let mut reader = Reader {
+        directory,
+        log_id,
+        replay,
+        segment: first,
+        position,
+        is_begun: first == 1,
+    };
     let read = (first..last.segment).try_for_each(|number| reader.read_whole(number));
     let (last_bytes, is_torn) = match read.and_then(|()| reader.read_last(&mut segment, &last)) {
         Ok(found) => found,
-        Err(Failure::Damaged(offset, what)) => return Err(refusal(directory, reader.segment, offset, &what)),
+        Err(Failure::Damaged(offset, what)) => {
+            return Err(refusal(directory, reader.segment, offset, &what))
+        }
         Err(Failure::Io(error)) => return Err(error.into()),
     };
-    let Reader { replay, position, .. } = reader;
+    let Reader {
+        replay, position, ..
+    } = reader;
     if is_torn {
         let length = segment.end_of_data(position.end)? - position.end;
-        torn.push(Torn { segment: last.segment, offset: position.end, length });
+        torn.push(Torn {
+            segment: last.segment,
+            offset: position.end,
+            length,
+        });
     }
-    let (segments, surplus) = numbers.iter().partition(|number| (first..=last.segment).contains(number));
+    let (segments, surplus) = numbers
+        .iter()
+        .partition(|number| (first..=last.segment).contains(number));
     let (segment_bytes, last_group) = (segment.size, last.offset);
-    Ok(Recovered { replay, position, segment_bytes, last_group, last_bytes, torn, segments, surplus })
+    Ok(Recovered {
+        replay,
+        position,
+        segment_bytes,
+        last_group,
+        last_bytes,
+        torn,
+        segments,
+        surplus,
+    })
 }
 
 fn refusal(directory: &dyn Directory, segment: u64, offset: usize, what: &str) -> OpenError {
@@ -194,7 +265,10 @@ impl Reader<'_> {
         self.segment = number;
         let mut offset = 0;
         loop {
-            let stop = self.follow(&mut segment, offset)?.end().min(follower.previous_end);
+            let stop = self
+                .follow(&mut segment, offset)?
+                .end()
+                .min(follower.previous_end);
             self.records(&mut segment, stop)?;
             if stop == follower.previous_end {
                 return Ok(());
@@ -205,7 +279,11 @@ impl Reader<'_> {
 
     /// Read the last segment. Return the intact start of its last group, and whether an incomplete
     /// write follows.
-    fn read_last(&mut self, segment: &mut Segment, last: &Header) -> Result<(Vec<u8>, bool), Failure> {
+    fn read_last(
+        &mut self,
+        segment: &mut Segment,
+        last: &Header,
+    ) -> Result<(Vec<u8>, bool), Failure> {
         self.segment = last.segment;
         let mut offset = 0;
         while offset < last.offset {
@@ -218,7 +296,10 @@ impl Reader<'_> {
         let end = self.header(segment, offset)?.end();
         let mut group = segment.bytes(last.offset, end)?.to_vec();
         let stop = self.follow(segment, offset)?.end();
-        let is_torn = match self.records(segment, stop).and_then(|()| self.padding(segment)) {
+        let is_torn = match self
+            .records(segment, stop)
+            .and_then(|()| self.padding(segment))
+        {
             Ok(offset) => segment.end_of_data(offset)? > offset,
             Err(Failure::Damaged(..)) => true,
             Err(error) => return Err(error),
@@ -236,34 +317,58 @@ impl Reader<'_> {
     fn follow(&mut self, segment: &mut Segment, offset: usize) -> Result<Header, Failure> {
         let (header, size, held) = (self.header(segment, offset)?, segment.size, self.position);
         if size != header.segment_bytes {
-            let what = format!("the file has {size} bytes instead of {}", header.segment_bytes);
+            let what = format!(
+                "the file has {size} bytes instead of {}",
+                header.segment_bytes
+            );
             return Err(Failure::Damaged(size.min(header.segment_bytes), what));
         }
         let follows = (held.group.checked_add(1), held.end, held.chain);
         if self.is_begun && (Some(header.group), header.previous_end, header.chain) != follows {
-            return Err(Failure::Damaged(offset, "a group doesn't continue the previous one".into()));
+            return Err(Failure::Damaged(
+                offset,
+                "a group doesn't continue the previous one".into(),
+            ));
         }
         if !std::mem::replace(&mut self.is_begun, true) {
             self.replay.last_index = header.last_index;
         }
-        self.position =
-            Position { segment: self.segment, end: header.begin(), group: header.group, chain: header.chain };
+        self.position = Position {
+            segment: self.segment,
+            end: header.begin(),
+            group: header.group,
+            chain: header.chain,
+        };
         Ok(header)
     }
 
     /// Read a group's records up to offset `stop`.
     fn records(&mut self, segment: &mut Segment, stop: usize) -> Result<(), Failure> {
-        let payload_of =
-            |kind, bytes: &[u8]| if kind == BATCH { Payload::evicted(bytes.len()) } else { bytes.to_vec().into() };
+        let payload_of = |kind, bytes: &[u8]| {
+            if kind == BATCH {
+                Payload::evicted(bytes.len())
+            } else {
+                bytes.to_vec().into()
+            }
+        };
         while self.position.end != stop {
-            let Position { end: offset, chain, .. } = self.position;
+            let Position {
+                end: offset, chain, ..
+            } = self.position;
             let changed = || Failure::Damaged(offset, "a record has changed".into());
             let room = stop.min(segment.size).saturating_sub(offset);
             let size = record_bytes(segment.bytes(offset, offset + room.min(RECORD_HEAD_BYTES))?);
             let end = offset + size.filter(|&size| size <= room).ok_or_else(changed)?;
-            let (record, after) = decode_record(segment.bytes(offset, end)?, chain, payload_of).ok_or_else(changed)?;
-            let place = Place { segment: self.segment, offset: offset as u32, chain };
-            self.replay.take(record, place).map_err(|what| Failure::Damaged(end, what))?;
+            let (record, after) = decode_record(segment.bytes(offset, end)?, chain, payload_of)
+                .ok_or_else(changed)?;
+            let place = Place {
+                segment: self.segment,
+                offset: offset as u32,
+                chain,
+            };
+            self.replay
+                .take(record, place)
+                .map_err(|what| Failure::Damaged(end, what))?;
             (self.position.end, self.position.chain) = (end, after);
         }
         Ok(())
@@ -272,8 +377,15 @@ impl Reader<'_> {
     /// Check the padding after a group, and return the next group's offset.
     fn padding(&self, segment: &mut Segment) -> Result<usize, Failure> {
         let end = self.position.end;
-        if segment.bytes(end, align(end))?.iter().any(|&byte| byte != 0) {
-            return Err(Failure::Damaged(end, "there is data between two groups".into()));
+        if segment
+            .bytes(end, align(end))?
+            .iter()
+            .any(|&byte| byte != 0)
+        {
+            return Err(Failure::Damaged(
+                end,
+                "there is data between two groups".into(),
+            ));
         }
         Ok(align(end))
     }

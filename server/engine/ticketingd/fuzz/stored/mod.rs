@@ -58,16 +58,27 @@ pub static VALID: LazyLock<Valid> = LazyLock::new(|| {
     let before = pack(&*directory);
     server.snapshot();
     server.visit(4);
-    assert!(server.node.replica().table.waiters.len() > 6, "the requests were executed");
+    assert!(
+        server.node.replica().table.waiters.len() > 6,
+        "the requests were executed"
+    );
     let snapshot_name = server.store.reader().mark().expect("a snapshot").name();
-    let [snapshot, identity] = [&snapshot_name, IDENTITY_FILE].map(|name| directory.read(name).unwrap());
-    Valid { logs: [before, pack(&*directory)], snapshot, snapshot_name, identity }
+    let [snapshot, identity] =
+        [&snapshot_name, IDENTITY_FILE].map(|name| directory.read(name).unwrap());
+    Valid {
+        logs: [before, pack(&*directory)],
+        snapshot,
+        snapshot_name,
+        identity,
+    }
 });
 
 /// Return the groups of a log without their padding, in which mutations would be wasted.
 fn pack(directory: &dyn Directory) -> Vec<u8> {
     let mut packed = Vec::new();
-    for (number, file) in (1..).map_while(|number| Some((number, directory.read(&segment_name(number)).ok()?))) {
+    for (number, file) in
+        (1..).map_while(|number| Some((number, directory.read(&segment_name(number)).ok()?)))
+    {
         let mut offset = 0;
         while let Some(header) = Header::decode(&file[offset..], offset, ID, number) {
             packed.extend(&file[offset..header.end()]);
@@ -88,15 +99,21 @@ fn unpack(mut packed: &[u8], repairs: bool, directory: &dyn Directory) {
         if segment != Some(number) {
             if let Some(full) = segment.replace(number) {
                 let closing = encode_closing(ID, full);
-                directory.write_at(&segment_name(full), SEGMENT_BYTES - SECTOR_BYTES, &closing).unwrap();
+                directory
+                    .write_at(&segment_name(full), SEGMENT_BYTES - SECTOR_BYTES, &closing)
+                    .unwrap();
             }
-            directory.create(&segment_name(number), SEGMENT_BYTES).unwrap();
+            directory
+                .create(&segment_name(number), SEGMENT_BYTES)
+                .unwrap();
             offset = 0;
         }
         if repairs {
             chain = repair(&mut group, chain);
         }
-        directory.write_at(&segment_name(number), offset, &group).unwrap();
+        directory
+            .write_at(&segment_name(number), offset, &group)
+            .unwrap();
         offset += align(group.len());
     }
 }
@@ -106,7 +123,9 @@ fn repair(group: &mut [u8], mut chain: u32) -> u32 {
     let (header, mut records) = group.split_at_mut(HEADER_BYTES);
     header[CHAIN_AT..LENGTH_AT].copy_from_slice(&chain.to_be_bytes());
     header.copy_from_slice(&with_crc(header[..HEADER_BYTES - CRC_BYTES].into()));
-    while let Some((record, rest)) = record_bytes(records).and_then(|bytes| records.split_at_mut_checked(bytes)) {
+    while let Some((record, rest)) =
+        record_bytes(records).and_then(|bytes| records.split_at_mut_checked(bytes))
+    {
         let (covered, stored) = record.split_last_chunk_mut().unwrap();
         chain = crc32(covered, chain);
         (*stored, records) = (chain.to_be_bytes(), rest);
@@ -120,7 +139,9 @@ pub fn log(input: &[u8]) -> Outcome {
     bounded(input, |packed, repairs| {
         let directory: Arc<dyn Directory> = Arc::new(UntouchedDirectory::default());
         directory.put(IDENTITY_FILE, &valid.identity).unwrap();
-        directory.put(&valid.snapshot_name, &valid.snapshot).unwrap();
+        directory
+            .put(&valid.snapshot_name, &valid.snapshot)
+            .unwrap();
         unpack(packed, repairs, &*directory);
         serve(directory)
     })
@@ -129,7 +150,11 @@ pub fn log(input: &[u8]) -> Outcome {
 /// Read a snapshot file, and start a server on it.
 pub fn snapshot(input: &[u8]) -> Outcome {
     bounded(input, |file, repairs| {
-        let file = if repairs { with_crc(file[..file.len().saturating_sub(CRC_BYTES)].into()) } else { file.into() };
+        let file = if repairs {
+            with_crc(file[..file.len().saturating_sub(CRC_BYTES)].into())
+        } else {
+            file.into()
+        };
         let Ok((meta, replica)) = snapshot_file::read(&file) else {
             snapshot_file::is_newer(&file);
             return Outcome::Refused;
@@ -139,23 +164,42 @@ pub fn snapshot(input: &[u8]) -> Outcome {
         assert!(again.dump() == replica.dump());
 
         let directory: Arc<dyn Directory> = Arc::new(UntouchedDirectory::default());
-        let hard_state = Some(HardState { term: meta.term, vote: None });
-        let save = Save { number: 1, hard_state, snapshot: Some(meta), entries: Vec::new() };
-        open_store(directory.clone()).unwrap().store.write(&[save], Some(&file)).unwrap();
+        let hard_state = Some(HardState {
+            term: meta.term,
+            vote: None,
+        });
+        let save = Save {
+            number: 1,
+            hard_state,
+            snapshot: Some(meta),
+            entries: Vec::new(),
+        };
+        open_store(directory.clone())
+            .unwrap()
+            .store
+            .write(&[save], Some(&file))
+            .unwrap();
         serve(directory)
     })
 }
 
 fn bounded(input: &[u8], check: impl FnOnce(&[u8], bool) -> Outcome) -> Outcome {
-    let Some((control, data)) = input.split_first() else { return Outcome::Refused };
+    let Some((control, data)) = input.split_first() else {
+        return Outcome::Refused;
+    };
     let (outcome, peak) = peak::peak_of(|| check(data, control & 1 == 1));
-    assert!(peak <= BASE_BYTES + BYTES_PER_BYTE * data.len(), "{peak} bytes were allocated");
+    assert!(
+        peak <= BASE_BYTES + BYTES_PER_BYTE * data.len(),
+        "{peak} bytes were allocated"
+    );
     outcome
 }
 
 /// Use the table: let an old and a new client come, make a snapshot, and let every deadline pass.
 fn serve(directory: Arc<dyn Directory>) -> Outcome {
-    let Some(mut server) = Server::start(directory) else { return Outcome::Refused };
+    let Some(mut server) = Server::start(directory) else {
+        return Outcome::Refused;
+    };
     server.visit(2);
     server.pass(10_000);
     server.visit(9);

@@ -27,7 +27,15 @@ pub const ID: u64 = 7;
 const TURNS_MAX: usize = 50;
 
 pub fn open_store(directory: Arc<dyn Directory>) -> Option<Opened> {
-    Store::open(directory, &mut || ID, Sizes { first: SEGMENT_BYTES, largest: SEGMENT_BYTES }).ok()
+    Store::open(
+        directory,
+        &mut || ID,
+        Sizes {
+            first: SEGMENT_BYTES,
+            largest: SEGMENT_BYTES,
+        },
+    )
+    .ok()
 }
 
 enum Job {
@@ -90,7 +98,11 @@ impl Server {
     pub fn start(directory: Arc<dyn Directory>) -> Option<Self> {
         let mut opened = open_store(directory)?;
         let succession = stored_succession(&mut opened).ok()?.ok()?;
-        let Opened { store, restored, snapshot_file } = opened;
+        let Opened {
+            store,
+            restored,
+            snapshot_file,
+        } = opened;
         let settings = NodeSettings {
             slot: 0,
             node_id: store.identity.node_id,
@@ -104,7 +116,11 @@ impl Server {
             timing: Default::default(),
             windows: Default::default(),
             // Each snapshot reads the stored one and the log once more.
-            policy: SnapshotPolicy { cached_bytes: 0, copy_cost: None, ..SnapshotPolicy::default() },
+            policy: SnapshotPolicy {
+                cached_bytes: 0,
+                copy_cost: None,
+                ..SnapshotPolicy::default()
+            },
         };
         let surroundings = Surroundings {
             limits: Limits::default(),
@@ -115,11 +131,24 @@ impl Server {
             wall_ms: Box::new(|| 1),
         };
         let now = 1_000 * MS;
-        let node = ClusterNode::new(settings, restored, snapshot_file.as_deref(), surroundings, now).ok()?;
+        let node = ClusterNode::new(
+            settings,
+            restored,
+            snapshot_file.as_deref(),
+            surroundings,
+            now,
+        )
+        .ok()?;
         if node.table_versions().0 > TABLE_VERSION || node.raft().configuration().slots > 1 {
             return None;
         }
-        let mut server = Server { store, node, has_ended: false, interpreter: Interpreter::default(), now };
+        let mut server = Server {
+            store,
+            node,
+            has_ended: false,
+            interpreter: Interpreter::default(),
+            now,
+        };
         server.pass(0);
         Some(server)
     }
@@ -132,12 +161,16 @@ impl Server {
                 return;
             }
             let mut jobs = Jobs::default();
-            let due_ns = self.interpreter.run_turn(&mut self.node, &mut jobs, self.now);
+            let due_ns = self
+                .interpreter
+                .run_turn(&mut self.node, &mut jobs, self.now);
             if jobs.0.is_empty() && due_ns > self.now + 10 * MS {
                 return;
             }
             self.now += MS;
-            jobs.0.into_iter().for_each(|job| self.has_ended |= self.finish(job).is_none());
+            jobs.0
+                .into_iter()
+                .for_each(|job| self.has_ended |= self.finish(job).is_none());
         }
     }
 
@@ -150,16 +183,19 @@ impl Server {
                 self.node.synced(number, self.now);
             }
             Job::StoreSnapshot(Compacted { snapshot, file, .. }) => {
-                let mark = stage_snapshot(&**self.store.directory(), snapshot.clone(), &file).ok()?;
+                let mark =
+                    stage_snapshot(&**self.store.directory(), snapshot.clone(), &file).ok()?;
                 self.store.mark_snapshot(mark).ok()?;
                 self.node.snapshot_written(&snapshot, true, self.now);
             }
             Job::MakeSnapshot(index) => {
-                self.node.snapshot_made(index, snapshot_file::make(self.store.reader(), index).ok());
+                self.node
+                    .snapshot_made(index, snapshot_file::make(self.store.reader(), index).ok());
             }
             Job::ReadEntries(first, last) => {
                 let entries = self.store.reader().read_entries(first, last, PIECE_BYTES);
-                self.node.entries_read(first, entries.map_err(|error| error.to_string()));
+                self.node
+                    .entries_read(first, entries.map_err(|error| error.to_string()));
             }
             Job::End => return None,
         }
@@ -168,18 +204,39 @@ impl Server {
 
     /// Connect as a client, and ask for exclusive, shared and several keys. Later visitors must wait.
     pub fn visit(&mut self, client: u8) {
-        let frame = |op, parts: &[&[u8]]| [&[op, 0, parts.concat().len() as u8], &parts.concat()[..]].concat();
-        let handle = self.node.serving.open((), "peer".into(), "tcp", Default::default(), self.now);
+        let frame = |op, parts: &[&[u8]]| {
+            [&[op, 0, parts.concat().len() as u8], &parts.concat()[..]].concat()
+        };
+        let handle = self
+            .node
+            .serving
+            .open((), "peer".into(), "tcp", Default::default(), self.now);
         let head = [&[PROTOCOL_VERSION][..], &[client; 8], &[1; 20]].concat();
-        let covered = [MAC_CONTEXT_CLIENT, self.node.serving.connections[handle].output().1, &head, b"label"].concat();
+        let covered = [
+            MAC_CONTEXT_CLIENT,
+            self.node.serving.connections[handle].output().1,
+            &head,
+            b"label",
+        ]
+        .concat();
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), &covered);
-        self.node.feed(handle, &frame(OP_HELLO, &[&head, mac.as_ref(), b"label"]), self.now);
+        self.node.feed(
+            handle,
+            &frame(OP_HELLO, &[&head, mac.as_ref(), b"label"]),
+            self.now,
+        );
         let times = [600_000_u32, 60_000].map(u32::to_be_bytes).concat();
         let requests = [
             frame(OP_ACQUIRE, &[&[1; 8], &times, b"a"]),
             frame(OP_ACQUIRE_SET, &[&[2; 8], &times, b"\x02\x01b\x01c"]),
-            frame(OP_ACQUIRE_LIMITED, &[&[3; 8], &times, b"\0\x02", b"semaphore"]),
-            frame(OP_ACQUIRE_LIMITED, &[&[4; 8], &times, b"\xff\xff", b"readers"]),
+            frame(
+                OP_ACQUIRE_LIMITED,
+                &[&[3; 8], &times, b"\0\x02", b"semaphore"],
+            ),
+            frame(
+                OP_ACQUIRE_LIMITED,
+                &[&[4; 8], &times, b"\xff\xff", b"readers"],
+            ),
             frame(OP_ACQUIRE, &[&[5; 8], &times, &[client]]),
             frame(OP_CANCEL, &[&[6; 8], &[5; 8], &[client]]),
             frame(OP_INSPECT, &[&[7; 8], b"readers"]),

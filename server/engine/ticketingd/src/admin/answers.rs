@@ -7,7 +7,9 @@ use ticketing_table::keys::Names;
 use ticketing_table::table::{Table, MS};
 
 use super::calls::Host;
-use super::messages_gen::{self as pb, AppliedState, MemberKind, Role, StatusResponse, WaiterState};
+use super::messages_gen::{
+    self as pb, AppliedState, MemberKind, Role, StatusResponse, WaiterState,
+};
 use crate::backend::{Backend, NodeReport, Pause};
 use crate::VERSION;
 
@@ -18,10 +20,29 @@ impl<C: Backend> Host<'_, C> {
 
     pub(super) fn state(&self) -> AppliedState {
         let (mode, role) = (pb::Mode::Memory.into(), Role::Alone.into());
-        let in_memory = AppliedState { mode, role, cluster_time_ms: self.now / MS, ..AppliedState::default() };
-        let Some(NodeReport { status, is_in_cluster, .. }) = self.core.report(self.now) else { return in_memory };
-        let (term, index, cluster_time_ms) = (status.term, status.applied, status.cluster_time_ns / MS);
-        let durable = AppliedState { mode: pb::Mode::Durable.into(), term, index, cluster_time_ms, ..in_memory };
+        let in_memory = AppliedState {
+            mode,
+            role,
+            cluster_time_ms: self.now / MS,
+            ..AppliedState::default()
+        };
+        let Some(NodeReport {
+            status,
+            is_in_cluster,
+            ..
+        }) = self.core.report(self.now)
+        else {
+            return in_memory;
+        };
+        let (term, index, cluster_time_ms) =
+            (status.term, status.applied, status.cluster_time_ns / MS);
+        let durable = AppliedState {
+            mode: pb::Mode::Durable.into(),
+            term,
+            index,
+            cluster_time_ms,
+            ..in_memory
+        };
         if !is_in_cluster {
             return durable;
         }
@@ -31,7 +52,12 @@ impl<C: Backend> Host<'_, C> {
             RaftRole::Follower => Role::Follower,
             RaftRole::PreCandidate | RaftRole::Candidate => Role::Candidate,
         };
-        let leader = status.members.iter().find(|it| is_leader(it, &status)).map_or("", |it| &it.address).into();
+        let leader = status
+            .members
+            .iter()
+            .find(|it| is_leader(it, &status))
+            .map_or("", |it| &it.address)
+            .into();
         AppliedState {
             mode: pb::Mode::Cluster.into(),
             role: role.into(),
@@ -42,11 +68,19 @@ impl<C: Backend> Host<'_, C> {
     }
 
     pub(super) fn status(&self, longest_queue: usize) -> StatusResponse {
-        let (dispatcher, table, pause) = (self.core.view(), self.core.view().table(), self.core.pause(self.now));
+        let (dispatcher, table, pause) = (
+            self.core.view(),
+            self.core.view().table(),
+            self.core.pause(self.now),
+        );
         let oldest_waiter = table.waiters.get(table.line.first);
-        let (state, status) = (self.state(), self.core.report(self.now).map(|node| node.status));
+        let (state, status) = (
+            self.state(),
+            self.core.report(self.now).map(|node| node.status),
+        );
         let is_in_cluster = state.mode() == pb::Mode::Cluster;
-        let members = |status: &ClusterStatus| status.members.iter().map(|it| member(it, status)).collect();
+        let members =
+            |status: &ClusterStatus| status.members.iter().map(|it| member(it, status)).collect();
         StatusResponse {
             state: Some(state),
             version: VERSION.into(),
@@ -59,11 +93,15 @@ impl<C: Backend> Host<'_, C> {
             waiters_held_back: table.held_back as u64,
             waiters_detached: table.detached as u64,
             longest_queue: longest_queue as u64,
-            oldest_waiter_age_ms: oldest_waiter.map_or(0, |it| self.table_time().saturating_sub(it.arrived_ns) / MS),
+            oldest_waiter_age_ms: oldest_waiter
+                .map_or(0, |it| self.table_time().saturating_sub(it.arrived_ns) / MS),
             connections: dispatcher.counters.welcomed.values().sum(),
             grants: dispatcher.mode.totals().grants,
             loop_lag_us: self.loop_lag_ns / 1_000,
-            members: status.as_ref().filter(|_| is_in_cluster).map_or(Vec::new(), members),
+            members: status
+                .as_ref()
+                .filter(|_| is_in_cluster)
+                .map_or(Vec::new(), members),
             checksum: status.as_ref().map_or(Vec::new(), |it| it.checksum.into()),
             node_id: status.as_ref().map_or(0, |it| it.node_id),
             commit_index: status.as_ref().map_or(0, |it| it.commit),
@@ -125,7 +163,11 @@ pub fn ticket(core: &impl Backend, number: u32, now: u64) -> pb::Ticket {
         held_ms: now.saturating_sub(ticket.began_ns) / MS,
         left_ms: table.lease_end(number).saturating_sub(now) / MS,
         limit: ticket.keys.limit().into(),
-        last_name: if connection.is_some() { String::new() } else { last_name(core, ticket.client) },
+        last_name: if connection.is_some() {
+            String::new()
+        } else {
+            last_name(core, ticket.client)
+        },
     }
 }
 
@@ -137,7 +179,9 @@ pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
         Some(_) => WaiterState::HeldBack,
         None => WaiterState::Detached,
     };
-    let connection = core.connection_of(waiter.client).filter(|_| state == WaiterState::Attached);
+    let connection = core
+        .connection_of(waiter.client)
+        .filter(|_| state == WaiterState::Attached);
     let (name, peer) = name_and_peer(connection);
     pb::Waiter {
         joined: waiter.joined,
@@ -147,21 +191,37 @@ pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
         name,
         peer,
         waited_ms: now.saturating_sub(waiter.arrived_ns) / MS,
-        left_ms: waiter.wait_end_ns.map(|end_ns| end_ns.saturating_sub(now) / MS),
+        left_ms: waiter
+            .wait_end_ns
+            .map(|end_ns| end_ns.saturating_sub(now) / MS),
         limit: waiter.keys.limit().into(),
-        last_name: if connection.is_some() { String::new() } else { last_name(core, waiter.client) },
+        last_name: if connection.is_some() {
+            String::new()
+        } else {
+            last_name(core, waiter.client)
+        },
     }
 }
 
 fn keys(table: &Table, names: &Names) -> Vec<Vec<u8>> {
-    names.cells().iter().map(|&cell| table.keys.bytes(cell).into()).collect()
+    names
+        .cells()
+        .iter()
+        .map(|&cell| table.keys.bytes(cell).into())
+        .collect()
 }
 
 fn name_and_peer<S>(connection: Option<&Connection<S>>) -> (String, String) {
-    connection.and_then(|it| Some((it.identity.as_ref()?.label.clone(), it.peer.clone()))).unwrap_or_default()
+    connection
+        .and_then(|it| Some((it.identity.as_ref()?.label.clone(), it.peer.clone())))
+        .unwrap_or_default()
 }
 
 /// A follower names nobody, because live clients leave it for the leader.
 fn last_name(core: &impl Backend, client: u64) -> String {
-    core.view().last_label_of(client).filter(|_| core.knows_clients()).unwrap_or_default().into()
+    core.view()
+        .last_label_of(client)
+        .filter(|_| core.knows_clients())
+        .unwrap_or_default()
+        .into()
 }

@@ -22,7 +22,8 @@ const COMMIT_TIMEOUT_NS: u64 = 5 * SECOND;
 const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
 const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its backup could lack \
     tickets; wait, or use another node. Use `recover` only if a majority of the nodes is lost for good";
-const LOG_NOT_APPLIED: &str = "this server hasn't applied its log since it started, so its backup could lack tickets; \
+const LOG_NOT_APPLIED: &str =
+    "this server hasn't applied its log since it started, so its backup could lack tickets; \
     try again, or see the server's log";
 
 /// The server that a call acts on, just after its core has ended a turn.
@@ -74,12 +75,17 @@ enum State {
 
 impl Call {
     pub fn new(request: Request) -> Self {
-        Call { request, state: State::New, snapshot_index: 0 }
+        Call {
+            request,
+            state: State::New,
+            snapshot_index: 0,
+        }
     }
 
     /// Do a bounded amount of work. A call that is done must not be stepped again.
     pub fn step(&mut self, host: &mut Host<impl Backend>) -> Progress {
-        self.try_step(host).unwrap_or_else(|it| Progress::Done(Response::refusal(&it, self.request.is_stream)))
+        self.try_step(host)
+            .unwrap_or_else(|it| Progress::Done(Response::refusal(&it, self.request.is_stream)))
     }
 
     /// Like `step`, but a refusal is an error instead of a response.
@@ -95,12 +101,19 @@ impl Call {
     }
 
     fn decode<T: Message + Default>(&self) -> Result<T, Refusal> {
-        T::decode(self.request.message()?).map_err(|error| Code::InvalidArgument.because(error.to_string()))
+        T::decode(self.request.message()?)
+            .map_err(|error| Code::InvalidArgument.because(error.to_string()))
     }
 
     fn log(&self, host: &Host<impl Backend>, call: &str, more: Fields, reason: &str) {
-        let mut fields = vec![("call", Value::text(call)), ("caller", Value::text(&self.request.caller))];
-        fields.extend(more.into_iter().chain((!reason.is_empty()).then(|| ("reason", Value::text(reason)))));
+        let mut fields = vec![
+            ("call", Value::text(call)),
+            ("caller", Value::text(&self.request.caller)),
+        ];
+        fields.extend(
+            more.into_iter()
+                .chain((!reason.is_empty()).then(|| ("reason", Value::text(reason)))),
+        );
         host.log.always(Level::Info, "admin_call", "", fields);
     }
 
@@ -109,7 +122,10 @@ impl Call {
         self.state = match self.request.method {
             Method::Status => {
                 let pb::StatusRequest {} = self.decode()?;
-                State::Status { cursor: 0, longest_queue: 0 }
+                State::Status {
+                    cursor: 0,
+                    longest_queue: 0,
+                }
             }
             Method::ListTickets => {
                 let pb::ListTicketsRequest { key, after, limit } = self.decode()?;
@@ -117,7 +133,12 @@ impl Call {
             }
             Method::ListWaiters => {
                 let pb::ListWaitersRequest { key, after, limit } = self.decode()?;
-                State::Waiters(Walk::new(checked_key(key)?, after, table.next_join.saturating_sub(1), limit))
+                State::Waiters(Walk::new(
+                    checked_key(key)?,
+                    after,
+                    table.next_join.saturating_sub(1),
+                    limit,
+                ))
             }
             Method::ForceRelease => self.force_release(host)?,
             Method::TransferLead => self.transfer_lead(host)?,
@@ -126,7 +147,9 @@ impl Call {
                 let pb::DrainRequest { reason } = self.decode()?;
                 self.log(host, "drain", Vec::new(), checked_reason(&reason)?);
                 *host.is_stop_asked = true;
-                return Ok(done(pb::DrainResponse { state: Some(host.state()) }));
+                return Ok(done(pb::DrainResponse {
+                    state: Some(host.state()),
+                }));
             }
         };
         Ok(Progress::Pending(host.now))
@@ -136,22 +159,34 @@ impl Call {
         let pb::ForceReleaseRequest { key, token, reason } = self.decode()?;
         let (key, reason) = (checked_key(key)?, checked_reason(&reason)?);
         if key.is_empty() {
-            return Err(Code::InvalidArgument.because("the key is empty; give one of the ticket's keys"));
+            return Err(
+                Code::InvalidArgument.because("the key is empty; give one of the ticket's keys")
+            );
         }
         expect_leader(&host.state(), "end tickets")?;
         let table = host.core.view().table();
-        let number = holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token.into()))?;
+        let number =
+            holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token.into()))?;
         let before = answers::ticket(host.core, number, host.now);
         self.log(
             host,
             "force_release",
-            vec![("key", Value::Text(key.clone())), ("token", Value::plain(token))],
+            vec![
+                ("key", Value::Text(key.clone())),
+                ("token", Value::plain(token)),
+            ],
             reason,
         );
         if !host.core.dispatcher().mode.force_release(&key, token) {
-            return Err(Code::Aborted.because(format!("the node can't do this now; {}", look(&key))));
+            return Err(
+                Code::Aborted.because(format!("the node can't do this now; {}", look(&key)))
+            );
         }
-        Ok(State::Releasing { key, before, until_ns: host.now + COMMIT_TIMEOUT_NS })
+        Ok(State::Releasing {
+            key,
+            before,
+            until_ns: host.now + COMMIT_TIMEOUT_NS,
+        })
     }
 
     fn transfer_lead(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
@@ -161,30 +196,53 @@ impl Call {
             return Err(Code::FailedPrecondition.because("this server doesn't belong to a cluster"));
         }
         expect_leader(&state, "transfer leadership")?;
-        if !slot.map(u8::try_from).transpose().is_ok_and(|slot| host.core.transfer(slot, host.now)) {
-            let who_can = slot.map_or("no other node can".into(), |slot| format!("slot {slot} can't"));
+        if !slot
+            .map(u8::try_from)
+            .transpose()
+            .is_ok_and(|slot| host.core.transfer(slot, host.now))
+        {
+            let who_can = slot.map_or("no other node can".into(), |slot| {
+                format!("slot {slot} can't")
+            });
             return Err(Code::FailedPrecondition.because(format!(
                 "{who_can} become the leader now, because only a connected voter can; see: ticketing-admin status"
             )));
         }
-        self.log(host, "transfer_lead", vec![("slot", slot.map_or(Value::Null, Value::plain))], reason);
+        self.log(
+            host,
+            "transfer_lead",
+            vec![("slot", slot.map_or(Value::Null, Value::plain))],
+            reason,
+        );
         Ok(State::Transferring(state))
     }
 
     fn take_snapshot(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::TakeSnapshotRequest {} = self.decode()?;
         // Report the state from before the snapshot, because later changes may be missing from it.
-        let (before, behind) = (host.state(), host.core.why_behind().unwrap_or_default().into());
+        let (before, behind) = (
+            host.state(),
+            host.core.why_behind().unwrap_or_default().into(),
+        );
         if !host.core.has_been_current() {
             let is_alone = before.role() == Role::Alone;
-            return Err(Code::Aborted.because(if is_alone { LOG_NOT_APPLIED } else { NO_LEADER_YET }));
+            return Err(Code::Aborted.because(if is_alone {
+                LOG_NOT_APPLIED
+            } else {
+                NO_LEADER_YET
+            }));
         }
         let Some(file) = host.core.snapshot_now() else {
             let text = "there are no backups in memory mode; start the server with --data-dir";
             return Err(Code::FailedPrecondition.because(text));
         };
         self.log(host, "take_snapshot", Vec::new(), "");
-        Ok(State::Snapshot { before, behind, file, until_ns: host.now + SNAPSHOT_TIMEOUT_NS })
+        Ok(State::Snapshot {
+            before,
+            behind,
+            file,
+            until_ns: host.now + SNAPSHOT_TIMEOUT_NS,
+        })
     }
 
     fn go_on(&mut self, host: &Host<impl Backend>) -> Result<Progress, Refusal> {
@@ -193,33 +251,70 @@ impl Call {
         let waiter = |number| answers::waiter(host.core, number, host.now);
         let answer = match &mut self.state {
             State::New => None,
-            State::Status { cursor, longest_queue } => {
-                let next = scan(&table.queues, *cursor, |_, queue| *longest_queue = queue.len().max(*longest_queue));
+            State::Status {
+                cursor,
+                longest_queue,
+            } => {
+                let next = scan(&table.queues, *cursor, |_, queue| {
+                    *longest_queue = queue.len().max(*longest_queue)
+                });
                 *cursor = next.unwrap_or(0);
                 next.is_none().then(|| done(host.status(*longest_queue)))
             }
             State::Tickets(walk) => walk.tickets(table, ticket).map(|(tickets, next_after)| {
-                done(pb::ListTicketsResponse { state: Some(host.state()), tickets, next_after })
+                done(pb::ListTicketsResponse {
+                    state: Some(host.state()),
+                    tickets,
+                    next_after,
+                })
             }),
             State::Waiters(walk) => walk.waiters(table, waiter).map(|(waiters, next_after)| {
-                done(pb::ListWaitersResponse { state: Some(host.state()), waiters, next_after })
+                done(pb::ListWaitersResponse {
+                    state: Some(host.state()),
+                    waiters,
+                    next_after,
+                })
             }),
             State::Releasing { key, before, .. } if holder(table, key, before.token).is_none() => {
-                Some(done(pb::ForceReleaseResponse { state: Some(host.state()), released: Some(before.clone()) }))
+                Some(done(pb::ForceReleaseResponse {
+                    state: Some(host.state()),
+                    released: Some(before.clone()),
+                }))
             }
-            State::Releasing { until_ns, .. } if host.now < *until_ns => Some(Progress::Pending(*until_ns)),
+            State::Releasing { until_ns, .. } if host.now < *until_ns => {
+                Some(Progress::Pending(*until_ns))
+            }
             State::Releasing { key, .. } => {
                 let (seconds, look) = (COMMIT_TIMEOUT_NS / SECOND, look(key));
                 let text =
                     format!("the release was not committed within {seconds} s, but may still take effect; {look}");
                 return Err(Code::Aborted.because(text));
             }
-            State::Transferring(state) => Some(done(pb::TransferLeadResponse { state: Some(state.clone()) })),
-            State::Snapshot { before, behind, file, until_ns } => match file.try_recv() {
-                Ok(Ok(file)) => Some(Progress::Done(Response::backup(before.clone(), behind.clone(), file))),
-                Ok(Err(why)) => return Err(Code::Aborted.because(format!("{why}; see the server's log"))),
-                Err(TryRecvError::Empty) if host.now < *until_ns => Some(Progress::Pending(*until_ns)),
-                Err(_) => return Err(Code::Aborted.because("the snapshot took too long; see the server's log")),
+            State::Transferring(state) => Some(done(pb::TransferLeadResponse {
+                state: Some(state.clone()),
+            })),
+            State::Snapshot {
+                before,
+                behind,
+                file,
+                until_ns,
+            } => match file.try_recv() {
+                Ok(Ok(file)) => Some(Progress::Done(Response::backup(
+                    before.clone(),
+                    behind.clone(),
+                    file,
+                ))),
+                Ok(Err(why)) => {
+                    return Err(Code::Aborted.because(format!("{why}; see the server's log")))
+                }
+                Err(TryRecvError::Empty) if host.now < *until_ns => {
+                    Some(Progress::Pending(*until_ns))
+                }
+                Err(_) => {
+                    return Err(
+                        Code::Aborted.because("the snapshot took too long; see the server's log")
+                    )
+                }
             },
         };
         Ok(answer.unwrap_or(Progress::Pending(host.now)))
@@ -248,7 +343,10 @@ fn expect_leader(state: &pb::AppliedState, what: &str) -> Result<(), Refusal> {
 
 fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Refusal> {
     if key.len() > KEY_BYTES_MAX {
-        let text = format!("a key can have at most {KEY_BYTES_MAX} bytes (got {})", key.len());
+        let text = format!(
+            "a key can have at most {KEY_BYTES_MAX} bytes (got {})",
+            key.len()
+        );
         return Err(Code::InvalidArgument.because(text));
     }
     Ok(key)
@@ -257,31 +355,46 @@ fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Refusal> {
 fn checked_reason(reason: &str) -> Result<&str, Refusal> {
     match reason.chars().count() {
         ..=REASON_CHARS_MAX => Ok(reason.trim()),
-        count => Err(Code::InvalidArgument
-            .because(format!("a reason can have at most {REASON_CHARS_MAX} characters (got {count})"))),
+        count => Err(Code::InvalidArgument.because(format!(
+            "a reason can have at most {REASON_CHARS_MAX} characters (got {count})"
+        ))),
     }
 }
 
 /// Return the number of the ticket that has this key and token.
 fn holder(table: &Table, key: &[u8], token: u64) -> Option<u32> {
     let (_, mut holders) = table.holders_of(table.keys.find(key), token.checked_sub(1)?);
-    holders.next().filter(|&number| table.tickets[number].token == token)
+    holders
+        .next()
+        .filter(|&number| table.tickets[number].token == token)
 }
 
 pub fn no_such_ticket(table: &Table, key: &[u8], token: i128) -> Refusal {
-    let ((count, mut holders), name, look) = (table.holders_of(table.keys.find(key), 0), readable(key), look(key));
+    let ((count, mut holders), name, look) = (
+        table.holders_of(table.keys.find(key), 0),
+        readable(key),
+        look(key),
+    );
     let held = match holders.next() {
         None => return Code::NotFound.because(format!("nobody holds the key {name}; {look}")),
-        Some(only) if count == 1 => format!("is held with token {}, not {token}", table.tickets[only].token),
+        Some(only) if count == 1 => format!(
+            "is held with token {}, not {token}",
+            table.tickets[only].token
+        ),
         Some(_) if token != 0 => format!("has {count} holders, but none with token {token}"),
         Some(_) => {
             let text = format!("the key {name} has {count} holders, so give the token of the one to release; {look}");
             return Code::InvalidArgument.because(text);
         }
     };
-    Code::NotFound.because(format!("the key {name} {held}, so nothing was released; {look}"))
+    Code::NotFound.because(format!(
+        "the key {name} {held}, so nothing was released; {look}"
+    ))
 }
 
 fn look(key: &[u8]) -> String {
-    format!("see: ticketing-admin tickets --key {}", for_shell(readable(key).as_ref()))
+    format!(
+        "see: ticketing-admin tickets --key {}",
+        for_shell(readable(key).as_ref())
+    )
 }

@@ -19,13 +19,20 @@ impl Guard {
     /// Require one of these secrets. If there are none, allow all calls.
     pub fn new(secrets: &[Secret], machine_name: &str) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
-        let mut guard = Guard { key, secrets: Vec::new(), host_names: vec![machine_name.to_ascii_lowercase()] };
+        let mut guard = Guard {
+            key,
+            secrets: Vec::new(),
+            host_names: vec![machine_name.to_ascii_lowercase()],
+        };
         guard.replace(secrets);
         guard
     }
 
     pub fn replace(&mut self, secrets: &[Secret]) {
-        self.secrets = secrets.iter().map(|it| (it.name.clone(), hmac::sign(&self.key, &it.value))).collect();
+        self.secrets = secrets
+            .iter()
+            .map(|it| (it.name.clone(), hmac::sign(&self.key, &it.value)))
+            .collect();
     }
 
     /// Check the `Authorization` header. Return the name of its secret, or None if no secret is needed.
@@ -39,11 +46,14 @@ impl Guard {
                  TICKETING_ADMIN_SECRET_FILE or TICKETING_ADMIN_SECRET",
             ));
         };
-        match self.secrets.iter().rfind(|(_, tag)| hmac::verify(&self.key, given, tag.as_ref()).is_ok()) {
+        match self
+            .secrets
+            .iter()
+            .rfind(|(_, tag)| hmac::verify(&self.key, given, tag.as_ref()).is_ok())
+        {
             Some((name, _)) => Ok(Some(name)),
-            None => {
-                Err(Code::Unauthenticated.because("wrong secret; compare it with the server's --admin-secret-file"))
-            }
+            None => Err(Code::Unauthenticated
+                .because("wrong secret; compare it with the server's --admin-secret-file")),
         }
     }
 
@@ -54,12 +64,20 @@ impl Guard {
             Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
             _ => &header,
         };
-        match name.strip_prefix('[').and_then(|name| name.strip_suffix(']')) {
+        match name
+            .strip_prefix('[')
+            .and_then(|name| name.strip_suffix(']'))
+        {
             Some(address) => address.parse::<IpAddr>().is_ok(),
             None if name.contains(':') => false,
             None => {
-                let mut known = self.host_names.iter().map(String::as_str).chain(["localhost"]);
-                known.any(|known| known == name.trim_end_matches('.')) || name.parse::<IpAddr>().is_ok()
+                let mut known = self
+                    .host_names
+                    .iter()
+                    .map(String::as_str)
+                    .chain(["localhost"]);
+                known.any(|known| known == name.trim_end_matches('.'))
+                    || name.parse::<IpAddr>().is_ok()
             }
         }
     }
@@ -67,5 +85,8 @@ impl Guard {
 
 fn bearer(authorization: &[u8]) -> Option<&[u8]> {
     let mut words = authorization.splitn(2, |&byte| byte == b' ');
-    words.next()?.eq_ignore_ascii_case(b"bearer").then(|| words.next().unwrap_or_default().trim_ascii())
+    words
+        .next()?
+        .eq_ignore_ascii_case(b"bearer")
+        .then(|| words.next().unwrap_or_default().trim_ascii())
 }

@@ -41,7 +41,10 @@ impl Code {
     }
 
     pub(crate) fn because(self, text: impl Into<String>) -> Refusal {
-        Refusal { code: self, text: text.into() }
+        Refusal {
+            code: self,
+            text: text.into(),
+        }
     }
 }
 

@@ -35,8 +35,13 @@ impl Request {
     pub fn message(&self) -> Result<&[u8], Refusal> {
         match self.body.split_first_chunk::<ENVELOPE_BYTES>() {
             _ if !self.is_stream => Ok(&self.body),
-            Some((&[0, length @ ..], message)) if u32::from_be_bytes(length) as usize == message.len() => Ok(message),
-            _ => Err(Code::InvalidArgument.because("the body must be one uncompressed message in an envelope")),
+            Some((&[0, length @ ..], message))
+                if u32::from_be_bytes(length) as usize == message.len() =>
+            {
+                Ok(message)
+            }
+            _ => Err(Code::InvalidArgument
+                .because("the body must be one uncompressed message in an envelope")),
         }
     }
 }
@@ -63,19 +68,32 @@ impl Reader {
     }
 
     /// Take more input, and return the request once it is complete.
-    pub fn feed(&mut self, mut data: &[u8], guard: &Guard, peer: &Peer) -> Result<Option<Request>, Box<Denial>> {
+    pub fn feed(
+        &mut self,
+        mut data: &[u8],
+        guard: &Guard,
+        peer: &Peer,
+    ) -> Result<Option<Request>, Box<Denial>> {
         if self.admitted.is_none() {
             let before = self.head.len();
-            self.head.extend_from_slice(&data[..data.len().min(HEADER_BYTES_MAX - before)]);
+            self.head
+                .extend_from_slice(&data[..data.len().min(HEADER_BYTES_MAX - before)]);
             let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-            let mut head = Head { parsed: httparse::Request::new(&mut headers), peer };
-            let Some(head_bytes) = head.parse(&self.head)? else { return Ok(None) };
+            let mut head = Head {
+                parsed: httparse::Request::new(&mut headers),
+                peer,
+            };
+            let Some(head_bytes) = head.parse(&self.head)? else {
+                return Ok(None);
+            };
             head.refuse_web_pages(guard)?;
             self.admitted = Some(head.admit(guard)?);
             (self.head, data) = (Vec::new(), &data[head_bytes - before..]);
         }
         let complete = self.admitted.take_if(|(request, size)| {
-            request.body.extend_from_slice(&data[..data.len().min(*size - request.body.len())]);
+            request
+                .body
+                .extend_from_slice(&data[..data.len().min(*size - request.body.len())]);
             request.body.len() == *size
         });
         Ok(complete.map(|(request, _)| request))
@@ -111,28 +129,49 @@ impl<'a> Head<'a> {
     }
 
     fn all<'b>(&'b self, name: &'b str) -> impl Iterator<Item = &'a [u8]> + 'b {
-        self.parsed.headers.iter().filter(move |it| it.name.eq_ignore_ascii_case(name)).map(|it| it.value)
+        self.parsed
+            .headers
+            .iter()
+            .filter(move |it| it.name.eq_ignore_ascii_case(name))
+            .map(|it| it.value)
     }
 
     /// Whether there is one content type, and it is `wanted`.
     fn has_content_type(&self, wanted: &str) -> bool {
-        let mut types = self.all("content-type").filter_map(|value| value.split(|&byte| byte == b';').next());
-        types.next().is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(wanted.as_bytes())) && types.next().is_none()
+        let mut types = self
+            .all("content-type")
+            .filter_map(|value| value.split(|&byte| byte == b';').next());
+        types
+            .next()
+            .is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(wanted.as_bytes()))
+            && types.next().is_none()
     }
 
     /// Any web page can send a request to a loopback port, which may have no secret, and an empty body
     /// is a valid `Drain`. A browser sends Connect's content types only after a preflight has succeeded.
     fn refuse_web_pages(&self, guard: &Guard) -> Result<(), Box<Denial>> {
         let (status, text): (_, String) = if self.all("origin").next().is_some() {
-            ("403 Forbidden", "the request has an Origin header, and web pages can't administer this server".into())
-        } else if self.peer.may_be_rebound && !self.all("host").all(|host| guard.is_known_host(host)) {
+            (
+                "403 Forbidden",
+                "the request has an Origin header, and web pages can't administer this server"
+                    .into(),
+            )
+        } else if self.peer.may_be_rebound
+            && !self.all("host").all(|host| guard.is_known_host(host))
+        {
             let text =
                 "the Host header is not a name of this server; use localhost, this machine's name or an IP address";
             ("421 Misdirected Request", text.into())
         } else if self.parsed.method != Some("POST") {
-            ("405 Method Not Allowed", "this port is for ticketing-admin, and accepts only POST".into())
+            (
+                "405 Method Not Allowed",
+                "this port is for ticketing-admin, and accepts only POST".into(),
+            )
         } else if !self.has_content_type(UNARY) && !self.has_content_type(STREAM) {
-            ("415 Unsupported Media Type", format!("the content type must be {UNARY}, or {STREAM} for a stream"))
+            (
+                "415 Unsupported Media Type",
+                format!("the content type must be {UNARY}, or {STREAM} for a stream"),
+            )
         } else {
             return Ok(());
         };
@@ -145,39 +184,68 @@ impl<'a> Head<'a> {
         // As in the reference, the line for a missing or wrong secret has no text.
         let secret_name = guard
             .admit(self.all("authorization").next())
-            .map_err(|refusal| self.denial(Response::refusal(&refusal, is_stream), String::new()))?;
-        let Some(&(method, _, streams)) = METHODS.iter().find(|(_, path, _)| self.parsed.path == Some(path)) else {
-            return Err(self.http_error("404 Not Found", Code::Unimplemented.because("there is no such call")));
+            .map_err(|refusal| {
+                self.denial(Response::refusal(&refusal, is_stream), String::new())
+            })?;
+        let Some(&(method, _, streams)) = METHODS
+            .iter()
+            .find(|(_, path, _)| self.parsed.path == Some(path))
+        else {
+            return Err(self.http_error(
+                "404 Not Found",
+                Code::Unimplemented.because("there is no such call"),
+            ));
         };
         if streams != is_stream {
-            let text = format!("this call needs the content type {}", if streams { STREAM } else { UNARY });
-            return Err(self.http_error("415 Unsupported Media Type", Code::InvalidArgument.because(text)));
+            let text = format!(
+                "this call needs the content type {}",
+                if streams { STREAM } else { UNARY }
+            );
+            return Err(self.http_error(
+                "415 Unsupported Media Type",
+                Code::InvalidArgument.because(text),
+            ));
         }
-        let size = self.body_bytes().map_err(|it| self.denial(Response::refusal(&it, is_stream), it.text))?;
+        let size = self
+            .body_bytes()
+            .map_err(|it| self.denial(Response::refusal(&it, is_stream), it.text))?;
         let caller = match secret_name.or(self.peer.certified_name.as_deref()) {
             Some(name) => format!("{name}@{}", self.peer.address),
             None => self.peer.address.clone(),
         };
-        Ok((Request { method, is_stream, caller, body: Vec::new() }, size))
+        Ok((
+            Request {
+                method,
+                is_stream,
+                caller,
+                body: Vec::new(),
+            },
+            size,
+        ))
     }
 
     fn body_bytes(&self) -> Result<usize, Refusal> {
-        if self.all("content-encoding").any(|encoding| encoding != b"identity") {
+        if self
+            .all("content-encoding")
+            .any(|encoding| encoding != b"identity")
+        {
             return Err(Code::Unimplemented.because("the request must not be compressed"));
         }
         let size = match self.all("content-length").collect::<Vec<_>>()[..] {
             _ if self.all("transfer-encoding").next().is_some() => None,
             [] => Some(0),
-            [digits] if digits.iter().all(u8::is_ascii_digit) => String::from_utf8_lossy(digits).parse().ok(),
+            [digits] if digits.iter().all(u8::is_ascii_digit) => {
+                String::from_utf8_lossy(digits).parse().ok()
+            }
             _ => None,
         };
         match size {
             Some(size) if size <= BODY_BYTES_MAX => Ok(size),
-            Some(size) => Err(Code::ResourceExhausted
-                .because(format!("a request can have at most {BODY_BYTES_MAX} bytes (got {size})"))),
-            None => {
-                Err(Code::InvalidArgument.because("the request needs one Content-Length, and no Transfer-Encoding"))
-            }
+            Some(size) => Err(Code::ResourceExhausted.because(format!(
+                "a request can have at most {BODY_BYTES_MAX} bytes (got {size})"
+            ))),
+            None => Err(Code::InvalidArgument
+                .because("the request needs one Content-Length, and no Transfer-Encoding")),
         }
     }
 
@@ -187,6 +255,10 @@ impl<'a> Head<'a> {
 
     fn denial(&self, response: Response, text: String) -> Box<Denial> {
         let call = Value::text(self.parsed.path.unwrap_or_default());
-        Box::new(Denial { response, text, fields: vec![("call", call), ("peer", Value::text(&self.peer.address))] })
+        Box::new(Denial {
+            response,
+            text,
+            fields: vec![("call", call), ("peer", Value::text(&self.peer.address))],
+        })
     }
 }

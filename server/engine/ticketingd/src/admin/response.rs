@@ -44,12 +44,20 @@ impl Backup {
 
 impl Response {
     fn new(status: &str, content_type: &str, body: &[u8], is_complete: bool) -> Self {
-        let length = if is_complete { format!("Content-Length: {}\r\n", body.len()) } else { String::new() };
+        let length = if is_complete {
+            format!("Content-Length: {}\r\n", body.len())
+        } else {
+            String::new()
+        };
         let head = format!(
             "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\n{length}Allow: POST\r\nCache-Control: no-store\r\n\
              X-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n"
         );
-        Response { bytes: [head.as_bytes(), body].concat(), sent: 0, backup: None }
+        Response {
+            bytes: [head.as_bytes(), body].concat(),
+            sent: 0,
+            backup: None,
+        }
     }
 
     pub(super) fn message(message: &impl Message) -> Self {
@@ -65,20 +73,39 @@ impl Response {
             return Response::http_error(refusal.code.in_connect().1, refusal);
         }
         let end = Object::compact().with("error", json(refusal));
-        Response::new("200 OK", STREAM, &envelope(END_OF_STREAM, end.as_bytes(), 0), true)
+        Response::new(
+            "200 OK",
+            STREAM,
+            &envelope(END_OF_STREAM, end.as_bytes(), 0),
+            true,
+        )
     }
 
     pub(super) fn backup(state: AppliedState, behind: String, file: File) -> Self {
-        let first = TakeSnapshotResponse { state: Some(state), size: file.len() as u64, data: Vec::new(), behind };
-        let mut backup = Backup { file, sent: 0, chunk_end: 0 };
+        let first = TakeSnapshotResponse {
+            state: Some(state),
+            size: file.len() as u64,
+            data: Vec::new(),
+            behind,
+        };
+        let mut backup = Backup {
+            file,
+            sent: 0,
+            chunk_end: 0,
+        };
         let start = Response::new("200 OK", STREAM, &backup.begin_chunk(&first), false);
-        Response { backup: Some(backup), ..start }
+        Response {
+            backup: Some(backup),
+            ..start
+        }
     }
 
     /// Return the bytes to send next, which are empty only at the end.
     pub fn unsent(&self) -> &[u8] {
         match &self.backup {
-            Some(backup) if self.sent == self.bytes.len() => &backup.file[backup.sent..backup.chunk_end],
+            Some(backup) if self.sent == self.bytes.len() => {
+                &backup.file[backup.sent..backup.chunk_end]
+            }
             _ => &self.bytes[self.sent..],
         }
     }
@@ -89,7 +116,10 @@ impl Response {
             Some(backup) if self.sent == self.bytes.len() => backup.sent += bytes,
             _ => self.sent += bytes,
         }
-        let Some(backup) = self.backup.as_mut().filter(|it| self.sent == self.bytes.len() && it.sent == it.chunk_end)
+        let Some(backup) = self
+            .backup
+            .as_mut()
+            .filter(|it| self.sent == self.bytes.len() && it.sent == it.chunk_end)
         else {
             return;
         };
@@ -104,9 +134,16 @@ impl Response {
 
 /// Return an envelope with the `start` of its content. The caller sends `more_bytes` after it.
 pub fn envelope(flags: u8, start: &[u8], more_bytes: usize) -> Vec<u8> {
-    [&[flags][..], &((start.len() + more_bytes) as u32).to_be_bytes(), start].concat()
+    [
+        &[flags][..],
+        &((start.len() + more_bytes) as u32).to_be_bytes(),
+        start,
+    ]
+    .concat()
 }
 
 fn json(refusal: &Refusal) -> Object {
-    Object::compact().with("code", refusal.code.in_connect().0).with("message", &refusal.text)
+    Object::compact()
+        .with("code", refusal.code.in_connect().0)
+        .with("message", &refusal.text)
 }

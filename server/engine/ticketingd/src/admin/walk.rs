@@ -48,22 +48,45 @@ pub type Page<T> = (Vec<T>, Option<u64>);
 
 impl<T: prost::Message> Walk<T> {
     pub fn new(key: Vec<u8>, after: u64, newest: u64, limit: u32) -> Self {
-        let limit = if limit == 0 { LIMIT_DEFAULT } else { limit.min(LIMIT_MAX) } as usize;
+        let limit = if limit == 0 {
+            LIMIT_DEFAULT
+        } else {
+            limit.min(LIMIT_MAX)
+        } as usize;
         let (oldest, rest, items) = Default::default();
-        Walk { key, after, newest, limit, cursor: Some(0), oldest, rest, items, bytes: 0 }
+        Walk {
+            key,
+            after,
+            newest,
+            limit,
+            cursor: Some(0),
+            oldest,
+            rest,
+            items,
+            bytes: 0,
+        }
     }
 
     /// Do one step of listing tickets. `describe` gets a ticket's number.
     pub fn tickets(&mut self, table: &Table, describe: impl Fn(u32) -> T) -> Option<Page<T>> {
         let Some(cursor) = self.cursor else {
-            return self
-                .describe(|(token, at)| table.tickets.get(at).filter(|it| it.token == token).map(|_| describe(at)));
+            return self.describe(|(token, at)| {
+                table
+                    .tickets
+                    .get(at)
+                    .filter(|it| it.token == token)
+                    .map(|_| describe(at))
+            });
         };
         let next = if self.key.is_empty() {
-            scan(&table.tickets, cursor, |number, ticket| self.offer((ticket.token, number)))
+            scan(&table.tickets, cursor, |number, ticket| {
+                self.offer((ticket.token, number))
+            })
         } else {
             let (_, holders) = table.holders_of(table.keys.find(&self.key), self.after);
-            holders.take(self.limit + 1).for_each(|number| self.offer((table.tickets[number].token, number)));
+            holders
+                .take(self.limit + 1)
+                .for_each(|number| self.offer((table.tickets[number].token, number)));
             None
         };
         self.go_on_at(next);
@@ -73,11 +96,19 @@ impl<T: prost::Message> Walk<T> {
     /// Do one step of listing waiters. `describe` gets a waiter's number.
     pub fn waiters(&mut self, table: &Table, describe: impl Fn(u32) -> T) -> Option<Page<T>> {
         let Some(cursor) = self.cursor else {
-            return self
-                .describe(|(joined, at)| table.waiters.get(at).filter(|it| it.joined == joined).map(|_| describe(at)));
+            return self.describe(|(joined, at)| {
+                table
+                    .waiters
+                    .get(at)
+                    .filter(|it| it.joined == joined)
+                    .map(|_| describe(at))
+            });
         };
         let cell = table.keys.find(&self.key);
-        let queue = table.keys.get(cell).and_then(|cell| table.queues.get(cell.queue));
+        let queue = table
+            .keys
+            .get(cell)
+            .and_then(|cell| table.queues.get(cell.queue));
         // A queue doesn't list its detached waiters, so only a scan finds them.
         let next = if self.key.is_empty() || queue.is_some_and(|queue| queue.detached > 0) {
             scan(&table.waiters, cursor, |number, waiter| {
@@ -88,7 +119,11 @@ impl<T: prost::Message> Walk<T> {
         } else {
             let after = self.after;
             self.oldest.clear();
-            for number in queue.into_iter().flat_map(|queue| queue.attached_after(after)).take(self.limit + 1) {
+            for number in queue
+                .into_iter()
+                .flat_map(|queue| queue.attached_after(after))
+                .take(self.limit + 1)
+            {
                 self.offer((table.waiters[number].joined, number));
             }
             None
@@ -103,7 +138,9 @@ impl<T: prost::Message> Walk<T> {
         }
         if self.oldest.len() <= self.limit {
             self.oldest.push(found);
-        } else if let Some(mut youngest) = self.oldest.peek_mut().filter(|youngest| found < **youngest) {
+        } else if let Some(mut youngest) =
+            self.oldest.peek_mut().filter(|youngest| found < **youngest)
+        {
             *youngest = found;
         }
     }
@@ -119,13 +156,21 @@ impl<T: prost::Message> Walk<T> {
     /// Describe a few items. `describe` returns None for an item that has left since the scan.
     fn describe(&mut self, describe: impl Fn(Found) -> Option<T>) -> Option<Page<T>> {
         for _ in 0..ITEMS_PER_STEP {
-            let Some(found) = self.rest.last().copied().filter(|_| self.limit > 0 && self.bytes <= PAGE_BYTES_MAX)
+            let Some(found) = self
+                .rest
+                .last()
+                .copied()
+                .filter(|_| self.limit > 0 && self.bytes <= PAGE_BYTES_MAX)
             else {
-                return Some((std::mem::take(&mut self.items), (!self.rest.is_empty()).then_some(self.after)));
+                return Some((
+                    std::mem::take(&mut self.items),
+                    (!self.rest.is_empty()).then_some(self.after),
+                ));
             };
             self.rest.pop();
             (self.after, self.limit) = (found.0, self.limit - 1);
-            self.items.extend(describe(found).inspect(|item| self.bytes += item.encoded_len()));
+            self.items
+                .extend(describe(found).inspect(|item| self.bytes += item.encoded_len()));
         }
         None
     }
@@ -152,7 +197,10 @@ mod tests {
         lasting.retain(|token| token % 2 == 0);
         let (mut listed, mut next, mut steps) = (Vec::new(), Some(0), 0);
         while let Some(after) = next {
-            let (mut walk, begun) = (Walk::new(Vec::new(), after, table.last_token, u32::MAX), steps);
+            let (mut walk, begun) = (
+                Walk::new(Vec::new(), after, table.last_token, u32::MAX),
+                steps,
+            );
             let page = loop {
                 steps += 1;
                 let key = 2 * (steps * 997 % (KEYS / 2));
@@ -177,7 +225,9 @@ mod tests {
         let mut table = Table::new(0, Limits([0; 9]));
         (0..10).for_each(|key| _ = hold(&mut table, key));
         let mut walk = Walk::new(Vec::new(), 0, table.last_token, 0);
-        let (items, next) = (0..9).find_map(|_| walk.tickets(&table, |_| vec![0_u8; PAGE_BYTES_MAX / 4])).unwrap();
+        let (items, next) = (0..9)
+            .find_map(|_| walk.tickets(&table, |_| vec![0_u8; PAGE_BYTES_MAX / 4]))
+            .unwrap();
         assert_eq!((items.len(), next), (4, Some(4)));
     }
 }

@@ -30,26 +30,44 @@ pub fn snapshot(options: &Options) -> Result<String, Error> {
     let target = Target::new(options, TIMEOUT_S)?;
     let Some(path) = &options.backup else {
         if io::stdout().is_terminal() {
-            return Err(Exit::Usage.because("standard output is a terminal; redirect it to a file or a pipe"));
+            return Err(Exit::Usage
+                .because("standard output is a terminal; redirect it to a file or a pipe"));
         }
         let (first, data) = receive(target)?;
         write_to_output(&data).map_err(|error| {
             let cause = explain(&error);
-            Exit::Disk.because(format!("standard output can't be written ({cause}), so the backup is incomplete"))
+            Exit::Disk.because(format!(
+                "standard output can't be written ({cause}), so the backup is incomplete"
+            ))
         })?;
-        _ = io::stderr().write_all(report(options, first, data.len(), "standard output").as_bytes());
+        _ = io::stderr()
+            .write_all(report(options, first, data.len(), "standard output").as_bytes());
         return Ok(String::new());
     };
     let refusal = |error: io::Error| {
-        let advice = if lacks_descriptors(&error) { "" } else { "; choose another file" };
+        let advice = if lacks_descriptors(&error) {
+            ""
+        } else {
+            "; choose another file"
+        };
         let cause = explain(&error) + inode_hint(path, &error);
-        Exit::Disk.because(format!("{} can't be written ({cause}){advice}", quoted(path)))
+        Exit::Disk.because(format!(
+            "{} can't be written ({cause}){advice}",
+            quoted(path)
+        ))
     };
     // A wrong path is reported before the server does any work.
-    refuse_if_taken(path).and_then(|()| Part::create(path)).map_err(refusal)?;
+    refuse_if_taken(path)
+        .and_then(|()| Part::create(path))
+        .map_err(refusal)?;
     let (first, data) = receive(target)?;
     interrupts::defer(|| Part::create(path)?.publish(&data, path)).map_err(refusal)?;
-    Ok(report(options, first, data.len(), &readable(path.as_os_str().as_encoded_bytes())))
+    Ok(report(
+        options,
+        first,
+        data.len(),
+        &readable(path.as_os_str().as_encoded_bytes()),
+    ))
 }
 
 /// Return the report, and print a warning if the backup may lack tickets.
@@ -62,11 +80,16 @@ fn report(options: &Options, first: TakeSnapshotResponse, size: usize, place: &s
     if options.backup.is_some() || !options.json {
         _ = writeln!(io::stderr(), "ticketingd admin: warning: {warning}");
     }
-    done(options, &first.state, &text, |json| json.with("size", size).with("warning", warning.as_str()))
+    done(options, &first.state, &text, |json| {
+        json.with("size", size).with("warning", warning.as_str())
+    })
 }
 
 fn warning(first: &TakeSnapshotResponse) -> Option<String> {
-    let state = first.state.as_ref().filter(|state| state.mode() == Mode::Cluster)?;
+    let state = first
+        .state
+        .as_ref()
+        .filter(|state| state.mode() == Mode::Cluster)?;
     if state.leader.is_empty() {
         return Some(NO_LEADER.into());
     }
@@ -114,7 +137,8 @@ fn write_to_output(data: &[u8]) -> io::Result<()> {
 }
 
 fn refuse_if_taken(path: &Path) -> io::Result<()> {
-    path.symlink_metadata().map_or(Ok(()), |_| Err(io::Error::other("it already exists")))
+    path.symlink_metadata()
+        .map_or(Ok(()), |_| Err(io::Error::other("it already exists")))
 }
 
 /// A temporary file, which is deleted when it is dropped. Its name is unique, so one that a killed command has left
@@ -131,7 +155,10 @@ impl Part {
         // Anyone who knows a ticket's key and token can release it.
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        Ok(Part { file: options.write(true).create_new(true).open(&path)?, path: path.into() })
+        Ok(Part {
+            file: options.write(true).create_new(true).open(&path)?,
+            path: path.into(),
+        })
     }
 
     /// Fill the file, and give it its name unless another file has taken that name in the meantime.
@@ -146,7 +173,14 @@ impl Part {
         drop(self);
         match File::open(path.with_file_name(".")).and_then(|folder| folder.sync_all()) {
             // A folder may allow only writing, and some systems can't sync one.
-            Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidInput) => Ok(()),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::InvalidInput
+                ) =>
+            {
+                Ok(())
+            }
             result => result,
         }
     }

@@ -47,8 +47,16 @@ const LISTING: &[Word] = &[
     Word("--after", "N", "begin after this token or join number"),
 ];
 const REASON: Word = Word("--reason", "TEXT", "why, for the server's log");
-const YES: Word = Word("--yes", "", "really do it, instead of only saying what would happen");
-const DATA_DIR: Word = Word("--data-dir", "DIR", "the data directory of the node, which must not be running");
+const YES: Word = Word(
+    "--yes",
+    "",
+    "really do it, instead of only saying what would happen",
+);
+const DATA_DIR: Word = Word(
+    "--data-dir",
+    "DIR",
+    "the data directory of the node, which must not be running",
+);
 const SLOT: Word = Word("--slot", "N", "the node's slot (default 0)");
 const NEW_CLUSTER: &[Word] = &[
     Word(
@@ -92,7 +100,11 @@ pub const COMMANDS: &[Command] = &[
         about: "end a ticket, and tell its holder",
         required: &[
             Word("KEY", "", "a key, escaped as in tables"),
-            Word("TOKEN", "", "the ticket's token; other holders keep the key"),
+            Word(
+                "TOKEN",
+                "",
+                "the ticket's token; other holders keep the key",
+            ),
         ],
         optional: [&[REASON], COMMON],
         run: online::force_release,
@@ -109,7 +121,14 @@ pub const COMMANDS: &[Command] = &[
         about: "make another node the leader",
         required: &[],
         optional: [
-            &[Word("--to", "SLOT", "the new leader (default: the node that is most up to date)"), REASON],
+            &[
+                Word(
+                    "--to",
+                    "SLOT",
+                    "the new leader (default: the node that is most up to date)",
+                ),
+                REASON,
+            ],
             COMMON,
         ],
         run: online::transfer,
@@ -117,7 +136,11 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "snapshot",
         about: "write a backup of a running node to a file",
-        required: &[Word("FILE", "", "a file that doesn't exist yet, or - for standard output")],
+        required: &[Word(
+            "FILE",
+            "",
+            "a file that doesn't exist yet, or - for standard output",
+        )],
         optional: [&[], COMMON],
         run: backup::snapshot,
     },
@@ -131,10 +154,21 @@ pub const COMMANDS: &[Command] = &[
     Command {
         name: "restore",
         about: "create a data directory from a backup",
-        required: &[Word("--snapshot", "FILE", "the backup, or - for standard input"), DATA_DIR],
+        required: &[
+            Word("--snapshot", "FILE", "the backup, or - for standard input"),
+            DATA_DIR,
+        ],
         optional: [
             NEW_CLUSTER,
-            &[SLOT, Word("--slots", "N", "size of the cluster: 1, 3 or 5 (default: as before)"), JSON],
+            &[
+                SLOT,
+                Word(
+                    "--slots",
+                    "N",
+                    "size of the cluster: 1, 3 or 5 (default: as before)",
+                ),
+                JSON,
+            ],
         ],
         run: offline::restore,
     },
@@ -149,7 +183,13 @@ pub const COMMANDS: &[Command] = &[
         name: "grow",
         about: "make a stopped durable server the first node of a cluster",
         required: &[DATA_DIR],
-        optional: [&[SLOT, Word("--slots", "N", "size of the cluster: 3 or 5 (default 3)")], &[JSON]],
+        optional: [
+            &[
+                SLOT,
+                Word("--slots", "N", "size of the cluster: 3 or 5 (default 3)"),
+            ],
+            &[JSON],
+        ],
         run: offline::grow,
     },
     Command {
@@ -173,20 +213,36 @@ impl Word {
 
 impl Command {
     pub fn words(&self) -> impl Iterator<Item = &'static Word> {
-        self.required.iter().chain(self.optional.into_iter().flatten())
+        self.required
+            .iter()
+            .chain(self.optional.into_iter().flatten())
     }
 
     pub fn help(&self) -> String {
-        let required = String::from_iter(self.required.iter().flat_map(|word| [" ".into(), word.usage()]));
+        let required = String::from_iter(
+            self.required
+                .iter()
+                .flat_map(|word| [" ".into(), word.usage()]),
+        );
         let (initial, rest) = self.about.split_at(1);
-        let (name, initial, words) =
-            (self.name, initial.to_uppercase(), String::from_iter(self.words().map(Word::help)));
-        format!("usage: ticketingd admin {name}{required} [OPTION ...]\n\n{initial}{rest}.\n\n{words}")
+        let (name, initial, words) = (
+            self.name,
+            initial.to_uppercase(),
+            String::from_iter(self.words().map(Word::help)),
+        );
+        format!(
+            "usage: ticketingd admin {name}{required} [OPTION ...]\n\n{initial}{rest}.\n\n{words}"
+        )
     }
 }
 
 pub fn help() -> String {
-    let commands = crate::joined(COMMANDS.iter().map(|it| format!("  {:<16}{}", it.name, it.about)), "\n");
+    let commands = crate::joined(
+        COMMANDS
+            .iter()
+            .map(|it| format!("  {:<16}{}", it.name, it.about)),
+        "\n",
+    );
     format!(
         "usage: ticketingd admin [OPTION ...] COMMAND ...\n\nShows and administers ticketingd. For a running \
          ticketing-server, use ticketing-admin, which takes the same words.\n\n{commands}\n\n{}\nExit codes: 0 \
@@ -199,7 +255,12 @@ pub fn help() -> String {
 /// Return the error message for a word that was given to the server, but was meant for this tool.
 pub fn advice_for(word: &str) -> Option<String> {
     let meant = match word {
-        "admin" => return Some(format!("admin must be the first word\n  try: {} admin --help", program())),
+        "admin" => {
+            return Some(format!(
+                "admin must be the first word\n  try: {} admin --help",
+                program()
+            ))
+        }
         "backup" => "snapshot",
         "stop" | "shutdown" => "drain",
         "list" | "locks" => "tickets",
@@ -207,5 +268,8 @@ pub fn advice_for(word: &str) -> Option<String> {
         "info" | "members" => "status",
         _ => COMMANDS.iter().find(|command| command.name == word)?.name,
     };
-    Some(format!("{word} is not a command of the server\n  try: {} admin {meant} --help", program()))
+    Some(format!(
+        "{word} is not a command of the server\n  try: {} admin {meant} --help",
+        program()
+    ))
 }

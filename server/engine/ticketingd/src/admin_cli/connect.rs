@@ -37,19 +37,28 @@ impl Calls {
         let endpoints = endpoints(&target).map_err(|fault| explain_fault(&target, fault))?;
         let mut first = None;
         for endpoint in endpoints {
-            match post(&target, &endpoint, Method::Status, &[], until).and_then(Body::message::<StatusResponse>) {
+            match post(&target, &endpoint, Method::Status, &[], until)
+                .and_then(Body::message::<StatusResponse>)
+            {
                 Ok(_) => return Ok(Calls { target, endpoint }),
                 Err(Fault::CantConnect(error)) => _ = first.get_or_insert(error),
                 Err(fault) => return Err(explain_first_fault(&target, &endpoint, fault, until)),
             }
         }
-        let error = first.unwrap_or_else(|| io::Error::other("its name has no address that may be used"));
+        let error =
+            first.unwrap_or_else(|| io::Error::other("its name has no address that may be used"));
         Err(explain_fault(&target, Fault::CantConnect(error)))
     }
 
     /// Make a call that has one response.
-    pub fn call<T: Message + Default>(&self, method: Method, request: &impl Message) -> Result<T, Error> {
-        self.send(method, &request.encode_to_vec()).and_then(Body::message).map_err(|fault| self.explain(fault))
+    pub fn call<T: Message + Default>(
+        &self,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<T, Error> {
+        self.send(method, &request.encode_to_vec())
+            .and_then(Body::message)
+            .map_err(|fault| self.explain(fault))
     }
 
     /// Like `call`, but return None if the ticket that the request names doesn't exist.
@@ -58,15 +67,24 @@ impl Calls {
         method: Method,
         request: &impl Message,
     ) -> Result<Option<T>, Error> {
-        match self.send(method, &request.encode_to_vec()).and_then(Body::message) {
+        match self
+            .send(method, &request.encode_to_vec())
+            .and_then(Body::message)
+        {
             Err(Fault::Refused(code, _)) if code == "not_found" => Ok(None),
             answer => answer.map(Some).map_err(|fault| self.explain(fault)),
         }
     }
 
     /// Make a call with an empty request, and pass its responses to `take` as they arrive.
-    pub fn stream<T: Message + Default>(&self, method: Method, mut take: impl FnMut(T)) -> Result<(), Error> {
-        let mut body = self.send(method, &envelope(0, &[], 0)).map_err(|fault| self.explain(fault))?;
+    pub fn stream<T: Message + Default>(
+        &self,
+        method: Method,
+        mut take: impl FnMut(T),
+    ) -> Result<(), Error> {
+        let mut body = self
+            .send(method, &envelope(0, &[], 0))
+            .map_err(|fault| self.explain(fault))?;
         while let Some(message) = body.next_message().map_err(|fault| self.explain(fault))? {
             take(message);
         }
@@ -74,7 +92,13 @@ impl Calls {
     }
 
     fn send(&self, method: Method, body: &[u8]) -> Result<Body<Box<dyn Read>>, Fault> {
-        post(&self.target, &self.endpoint, method, body, Instant::now() + self.target.timeout)
+        post(
+            &self.target,
+            &self.endpoint,
+            method,
+            body,
+            Instant::now() + self.target.timeout,
+        )
     }
 
     fn explain(&self, fault: Fault) -> Error {
@@ -92,12 +116,22 @@ fn endpoints(target: &Target) -> Result<Vec<SockAddr>, Fault> {
     };
     // A look-up has no timeout, and can't be cancelled.
     let (send, found) = std::sync::mpsc::channel();
-    std::thread::Builder::new().spawn(move || send.send(look_up(place))).map_err(Fault::CantConnect)?;
-    let found = found.recv_timeout(target.timeout).map_err(|_| Fault::Io(ErrorKind::TimedOut.into()))?;
-    let found = found.map_err(|error| Fault::CantConnect(io::Error::new(ErrorKind::InvalidInput, explain(&error))))?;
+    std::thread::Builder::new()
+        .spawn(move || send.send(look_up(place)))
+        .map_err(Fault::CantConnect)?;
+    let found = found
+        .recv_timeout(target.timeout)
+        .map_err(|_| Fault::Io(ErrorKind::TimedOut.into()))?;
+    let found = found.map_err(|error| {
+        Fault::CantConnect(io::Error::new(ErrorKind::InvalidInput, explain(&error)))
+    })?;
     // Even `localhost` could lead to another machine.
     let must_be_local = target.secret.is_some() && target.tls.is_none();
-    Ok(found.into_iter().filter(|it| !must_be_local || it.ip().is_loopback()).map(SockAddr::from).collect())
+    Ok(found
+        .into_iter()
+        .filter(|it| !must_be_local || it.ip().is_loopback())
+        .map(SockAddr::from)
+        .collect())
 }
 
 fn post(
@@ -107,11 +141,16 @@ fn post(
     body: &[u8],
     until: Instant,
 ) -> Result<Body<Box<dyn Read>>, Fault> {
-    let &(_, path, is_stream) = METHODS.iter().find(|it| it.0 == method).expect("every method has a path");
+    let &(_, path, is_stream) = METHODS
+        .iter()
+        .find(|it| it.0 == method)
+        .expect("every method has a path");
     let content_type = if is_stream { STREAM } else { UNARY };
     // Without TLS, the server accepts few names, but any address.
     let host = match (endpoint.as_socket(), &target.address) {
-        (Some(_), Address::Tcp(host, port)) if target.tls.is_some() && !host.contains(':') => format!("{host}:{port}"),
+        (Some(_), Address::Tcp(host, port)) if target.tls.is_some() && !host.contains(':') => {
+            format!("{host}:{port}")
+        }
         (Some(found), _) => Address::Tcp(found.ip().to_string(), found.port()).to_string(),
         (None, _) => "localhost".into(),
     };
@@ -120,7 +159,10 @@ fn post(
          connect-protocol-version: 1\r\nconnection: close\r\n",
         body.len()
     );
-    let bearer = target.secret.as_ref().map(|it| [b"authorization: Bearer ", &it.value[..], b"\r\n"].concat());
+    let bearer = target
+        .secret
+        .as_ref()
+        .map(|it| [b"authorization: Bearer ", &it.value[..], b"\r\n"].concat());
     let request = [head.as_bytes(), &bearer.unwrap_or_default(), b"\r\n", body].concat();
     let wire = Wire::open(endpoint, until)?;
     let input = match &target.tls {
@@ -136,10 +178,15 @@ fn sent(mut stream: impl Read + Write + 'static, request: &[u8]) -> io::Result<B
     Ok(Box::new(stream))
 }
 
-fn secure(mut wire: Wire, tls: &Tls, protocol: &[u8]) -> io::Result<StreamOwned<ClientConnection, Wire>> {
+fn secure(
+    mut wire: Wire,
+    tls: &Tls,
+    protocol: &[u8],
+) -> io::Result<StreamOwned<ClientConnection, Wire>> {
     let mut config = ClientConfig::clone(&tls.config);
     config.alpn_protocols = vec![protocol.into()];
-    let mut connection = ClientConnection::new(Arc::new(config), tls.name.clone()).map_err(io::Error::other)?;
+    let mut connection =
+        ClientConnection::new(Arc::new(config), tls.name.clone()).map_err(io::Error::other)?;
     connection.complete_io(&mut wire)?;
     Ok(StreamOwned::new(connection, wire))
 }
@@ -152,8 +199,11 @@ struct Wire {
 
 impl Wire {
     fn open(endpoint: &SockAddr, until: Instant) -> Result<Self, Fault> {
-        let wire =
-            Wire { socket: Socket::new(endpoint.domain(), Type::STREAM, None).map_err(Fault::CantConnect)?, until };
+        let wire = Wire {
+            socket: Socket::new(endpoint.domain(), Type::STREAM, None)
+                .map_err(Fault::CantConnect)?,
+            until,
+        };
         match wire.socket.connect_timeout(endpoint, wire.left()?) {
             Err(error) if error.kind() == ErrorKind::TimedOut => Err(Fault::Io(error)),
             Err(error) => Err(Fault::CantConnect(error)),
@@ -164,14 +214,20 @@ impl Wire {
     fn left(&self) -> io::Result<Duration> {
         // The system takes a timeout that rounds to zero for none at all.
         let left = self.until.saturating_duration_since(Instant::now());
-        Some(left).filter(|left| left.as_micros() > 0).ok_or(ErrorKind::TimedOut.into())
+        Some(left)
+            .filter(|left| left.as_micros() > 0)
+            .ok_or(ErrorKind::TimedOut.into())
     }
 
-    fn patiently(&mut self, mut call: impl FnMut(&mut Socket, Duration) -> io::Result<usize>) -> io::Result<usize> {
+    fn patiently(
+        &mut self,
+        mut call: impl FnMut(&mut Socket, Duration) -> io::Result<usize>,
+    ) -> io::Result<usize> {
         loop {
             let left = self.left()?;
             match call(&mut self.socket, left) {
-                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
                 result => return result,
             }
         }
@@ -180,13 +236,21 @@ impl Wire {
 
 impl Read for Wire {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.patiently(|socket, left| socket.set_read_timeout(Some(left)).and_then(|()| socket.read(buffer)))
+        self.patiently(|socket, left| {
+            socket
+                .set_read_timeout(Some(left))
+                .and_then(|()| socket.read(buffer))
+        })
     }
 }
 
 impl Write for Wire {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.patiently(|socket, left| socket.set_write_timeout(Some(left)).and_then(|()| socket.write(data)))
+        self.patiently(|socket, left| {
+            socket
+                .set_write_timeout(Some(left))
+                .and_then(|()| socket.write(data))
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -195,13 +259,20 @@ impl Write for Wire {
 }
 
 /// Return the error for a failure of the first call, whose usual cause is a wrong address or certificate.
-fn explain_first_fault(target: &Target, endpoint: &SockAddr, fault: Fault, until: Instant) -> Error {
+fn explain_first_fault(
+    target: &Target,
+    endpoint: &SockAddr,
+    fault: Fault,
+    until: Instant,
+) -> Error {
     let address = &target.address;
     let (details, is_broken) = match &fault {
         Fault::Io(error) if error.kind() != ErrorKind::TimedOut => {
             match error.get_ref().and_then(|it| it.downcast_ref()) {
                 Some(error) => (tls::explain_to_caller(error), true),
-                None if error.kind() == ErrorKind::UnexpectedEof => ("the server closed the connection".into(), true),
+                None if error.kind() == ErrorKind::UnexpectedEof => {
+                    ("the server closed the connection".into(), true)
+                }
                 None => (explain(error), true),
             }
         }
@@ -227,7 +298,8 @@ fn explain_first_fault(target: &Target, endpoint: &SockAddr, fault: Fault, until
 /// gRPC ends a handshake that doesn't offer HTTP/2. Otherwise it sends its settings at once, unlike ticketingd.
 fn speaks_only_http2(endpoint: &SockAddr, tls: &Tls, until: Instant) -> bool {
     let stream = Wire::open(endpoint, until).and_then(|wire| Ok(secure(wire, tls, b"h2")?));
-    let response = stream.and_then(|stream| Body::begin(sent(stream, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?, UNARY));
+    let response = stream
+        .and_then(|stream| Body::begin(sent(stream, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?, UNARY));
     matches!(response, Err(Fault::Http2))
 }
 

@@ -13,7 +13,10 @@ pub enum Exit {
 
 impl Exit {
     pub fn because(self, text: impl Into<String>) -> Error {
-        Error { exit: self, text: text.into() }
+        Error {
+            exit: self,
+            text: text.into(),
+        }
     }
 }
 

@@ -29,11 +29,16 @@ use crate::settings::as_written::program;
 /// Run the command that follows the word `admin`.
 pub fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|panic| {
-        _ = writeln!(io::stderr(), "ticketingd admin: this is a bug, please report it: {panic}");
+        _ = writeln!(
+            io::stderr(),
+            "ticketingd admin: this is a bug, please report it: {panic}"
+        );
         std::process::exit(Exit::Bug as i32);
     }));
     interrupts::catch();
-    let Err(error) = run() else { return ExitCode::SUCCESS };
+    let Err(error) = run() else {
+        return ExitCode::SUCCESS;
+    };
     _ = writeln!(io::stderr(), "ticketingd admin: {}", error.text);
     ExitCode::from(error.exit as u8)
 }
@@ -43,7 +48,10 @@ fn run() -> Result<(), Error> {
         Parsed::Text(text) => text,
         Parsed::Run(command, options) => (command.run)(&options)?,
     };
-    match io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()) {
+    match io::stdout()
+        .write_all(text.as_bytes())
+        .and_then(|()| io::stdout().flush())
+    {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             Err(Exit::Bug.because(format!("the operating system reports an error: {error}")))
         }

@@ -35,8 +35,12 @@ use crate::settings::values::show_duration;
 /// No real cluster reaches this term.
 const TERM_END: u64 = 1 << 63;
 /// Each program, and how its files begin.
-const COMPRESSORS: [(&str, &[u8]); 4] =
-    [("gzip", b"\x1f\x8b"), ("bzip2", b"BZh"), ("xz", b"\xfd7zXZ"), ("zstd", b"\x28\xb5\x2f\xfd")];
+const COMPRESSORS: [(&str, &[u8]); 4] = [
+    ("gzip", b"\x1f\x8b"),
+    ("bzip2", b"BZh"),
+    ("xz", b"\xfd7zXZ"),
+    ("zstd", b"\x28\xb5\x2f\xfd"),
+];
 const DRILL: &str =
     "give the recovered node another cluster secret, because it can stop every node of the old cluster that it reaches";
 
@@ -60,9 +64,19 @@ pub fn restore(options: &Options) -> Result<String, Error> {
         )));
     }
     with_store(path, |opened| {
-        let (Restored { hard_state, snapshot, entries }, cluster_id) =
-            (&opened.restored, &opened.store.identity.cluster_id);
-        if *hard_state != HardState::default() || snapshot.is_some() || !entries.is_empty() || !cluster_id.is_empty() {
+        let (
+            Restored {
+                hard_state,
+                snapshot,
+                entries,
+            },
+            cluster_id,
+        ) = (&opened.restored, &opened.store.identity.cluster_id);
+        if *hard_state != HardState::default()
+            || snapshot.is_some()
+            || !entries.is_empty()
+            || !cluster_id.is_empty()
+        {
             return Err(Exit::Directory.because(format!(
                 "{} already contains a node of cluster {}; choose a new or empty directory",
                 quoted(path),
@@ -79,13 +93,21 @@ pub fn restore(options: &Options) -> Result<String, Error> {
 pub fn recover(options: &Options) -> Result<String, Error> {
     let path = &options.data_dir;
     must_exist(path)?;
-    let open = if options.yes { with_store } else { with_untouched_store };
+    let open = if options.yes {
+        with_store
+    } else {
+        with_untouched_store
+    };
     let start = open(path, |opened: &mut Opened| {
         let mut start = replay(opened, path)?;
-        let (slots, refusal) = (start.meta.configuration.slots, |why| Exit::Directory.because(quoted(path) + why));
+        let (slots, refusal) = (start.meta.configuration.slots, |why| {
+            Exit::Directory.because(quoted(path) + why)
+        });
         // A paused server is recovered only to change its pause.
         if slots == 1 && founding::pause_left_ms(&start.replica) == 0 {
-            return Err(refusal(" belongs to a server without a cluster; just start it"));
+            return Err(refusal(
+                " belongs to a server without a cluster; just start it",
+            ));
         }
         let slot = start.meta.configuration.slot_of(opened.store.identity.node_id).ok_or_else(|| {
             refusal(
@@ -93,7 +115,8 @@ pub fn recover(options: &Options) -> Result<String, Error> {
             )
         })?;
         if !options.yes {
-            let (tickets, Snapshot { index, term, .. }) = (start.replica.table.tickets.len(), start.meta);
+            let (tickets, Snapshot { index, term, .. }) =
+                (start.replica.table.tickets.len(), start.meta);
             return Err(Exit::Usage.because(format!(
                 "the node of slot {slot} has {tickets} tickets as of entry {index} of term {term}; use the node with \
                  the highest term, and among those the highest entry. First stop all other nodes and keep them from \
@@ -103,12 +126,25 @@ pub fn recover(options: &Options) -> Result<String, Error> {
         }
         start.prepare(options)?;
         let succession = stored_succession(opened).map_err(|error| failure(path, error))?;
-        start.found(opened, path, slot, slots, Some(succession.map_err(|problem| bad_log(path, &problem))?))?;
+        start.found(
+            opened,
+            path,
+            slot,
+            slots,
+            Some(succession.map_err(|problem| bad_log(path, &problem))?),
+        )?;
         remove_stop_files(&**opened.store.directory()).map_err(|error| failure(path, error))?;
         Ok(start)
     })?;
-    let (report, is_alone) = (start.report("recovered", options), start.meta.configuration.slots == 1);
-    Ok(if options.json || is_alone { report } else { format!("{report}if this is a drill, {DRILL}\n") })
+    let (report, is_alone) = (
+        start.report("recovered", options),
+        start.meta.configuration.slots == 1,
+    );
+    Ok(if options.json || is_alone {
+        report
+    } else {
+        format!("{report}if this is a drill, {DRILL}\n")
+    })
 }
 
 /// Turn a stopped durable server into the first node of a new cluster.
@@ -139,13 +175,23 @@ pub fn grow(options: &Options) -> Result<String, Error> {
 
 impl Start {
     fn read(file: &[u8]) -> Result<Self, String> {
-        snapshot_file::read(file).map(|(meta, replica)| Start { meta, replica, grace_ms: None })
+        snapshot_file::read(file).map(|(meta, replica)| Start {
+            meta,
+            replica,
+            grace_ms: None,
+        })
     }
 
     /// Guard against the tickets that the state may lack.
     fn prepare(&mut self, options: &Options) -> Result<(), Error> {
-        let grace_ms = options.restart_grace_ms.unwrap_or_else(|| founding::safe_pause_ms(&self.replica));
-        if grace_ms.saturating_mul(MS).saturating_add(self.replica.stamp) >= STAMP_END {
+        let grace_ms = options
+            .restart_grace_ms
+            .unwrap_or_else(|| founding::safe_pause_ms(&self.replica));
+        if grace_ms
+            .saturating_mul(MS)
+            .saturating_add(self.replica.stamp)
+            >= STAMP_END
+        {
             return Err(Exit::Directory.because(format!(
                 "a restart grace of {} is too long for the time in the snapshot; set a shorter --restart-grace, or use \
                  another backup",
@@ -168,8 +214,10 @@ impl Start {
         replaces: Option<Succession>,
     ) -> Result<(), Error> {
         let term = opened.restored.hard_state.term.max(self.meta.term);
-        for (name, number, end) in [("last token", self.replica.table.last_token, TOKEN_END), ("term", term, TERM_END)]
-        {
+        for (name, number, end) in [
+            ("last token", self.replica.table.last_token, TOKEN_END),
+            ("term", term, TERM_END),
+        ] {
             if number >= end - 1 {
                 return Err(Exit::Directory.because(format!(
                     "its {name} is {number}, which can't come from a real cluster; use another backup or node"
@@ -180,25 +228,49 @@ impl Start {
             return Err(failure(path, io::Error::from(ErrorKind::Interrupted)));
         }
         let members = vec![(slot, opened.store.identity.node_id)];
-        self.meta.configuration = Configuration { cluster_id: random::<CLUSTER_ID_BYTES>().into(), members, slots };
-        founding::write_start(opened, &self.meta, &self.replica, replaces).map_err(|error| failure(path, error))
+        self.meta.configuration = Configuration {
+            cluster_id: random::<CLUSTER_ID_BYTES>().into(),
+            members,
+            slots,
+        };
+        founding::write_start(opened, &self.meta, &self.replica, replaces)
+            .map_err(|error| failure(path, error))
     }
 
     fn report(&self, verb: &str, options: &Options) -> String {
-        let Snapshot { index, term, configuration: Configuration { cluster_id, members, slots }, .. } = &self.meta;
-        let (table, (slot, node_id), cluster_id) = (&self.replica.table, members[0], hex(cluster_id));
-        let (tickets, waiters, last_token) = (table.tickets.len(), table.waiters.len(), table.last_token);
+        let Snapshot {
+            index,
+            term,
+            configuration:
+                Configuration {
+                    cluster_id,
+                    members,
+                    slots,
+                },
+            ..
+        } = &self.meta;
+        let (table, (slot, node_id), cluster_id) =
+            (&self.replica.table, members[0], hex(cluster_id));
+        let (tickets, waiters, last_token) =
+            (table.tickets.len(), table.waiters.len(), table.last_token);
         if options.json {
             let fields = Object::new()
                 .with_all([("index", index), ("term", term)])
                 .with_all([("tickets", tickets), ("waiters", waiters)])
-                .with_all([("node_id", format!("{node_id:016x}")), ("cluster_id", cluster_id)])
+                .with_all([
+                    ("node_id", format!("{node_id:016x}")),
+                    ("cluster_id", cluster_id),
+                ])
                 .with_all([("slot", slot.into()), ("slots", *slots)])
                 .with("restart_grace_ms", self.grace_ms.unwrap_or(0))
                 .with("tokens_above", last_token.to_string());
             return indented(&fields);
         }
-        let mut start = format!("start it: {} --data-dir {}", program(), for_shell(&options.data_dir));
+        let mut start = format!(
+            "start it: {} --data-dir {}",
+            program(),
+            for_shell(&options.data_dir)
+        );
         if *slots > 1 {
             start += &format!(
                 " --slot {slot} --cluster …\ndo this on one node only: start the other slots with empty directories, \
@@ -215,18 +287,32 @@ impl Start {
     }
 
     fn about_grace(&self) -> String {
-        let pause = |ms| format!("it grants nothing for {} after its start", show_duration(ms));
+        let pause = |ms| {
+            format!(
+                "it grants nothing for {} after its start",
+                show_duration(ms)
+            )
+        };
         let Some(grace_ms) = self.grace_ms else {
             return match founding::pause_left_ms(&self.replica) {
                 0 => "it keeps all tickets and queues, and grants as soon as it has started".into(),
                 left_ms => format!("{}, to finish an earlier grace period", pause(left_ms)),
             };
         };
-        let text = if grace_ms > 0 { pause(grace_ms) } else { "it grants tickets as soon as it has started".into() };
+        let text = if grace_ms > 0 {
+            pause(grace_ms)
+        } else {
+            "it grants tickets as soon as it has started".into()
+        };
         match self.replica.table.limits.max_lease_ms() {
-            longest_ms if grace_ms >= longest_ms => format!("{text}, until all old leases have ended"),
+            longest_ms if grace_ms >= longest_ms => {
+                format!("{text}, until all old leases have ended")
+            }
             longest_ms => {
-                format!("{text}; old leases of up to {} may still be running then", show_duration(longest_ms))
+                format!(
+                    "{text}; old leases of up to {} may still be running then",
+                    show_duration(longest_ms)
+                )
             }
         }
     }
@@ -249,16 +335,27 @@ fn must_exist(path: &Path) -> Result<(), Error> {
 }
 
 pub fn not_a_data_directory(path: &Path) -> Error {
-    let advice = dangling_link(path).unwrap_or_else(|| "--data-dir must belong to a stopped node".into());
-    Exit::Directory.because(format!("{} is not a data directory; {advice}", quoted(path)))
+    let advice =
+        dangling_link(path).unwrap_or_else(|| "--data-dir must belong to a stopped node".into());
+    Exit::Directory.because(format!(
+        "{} is not a data directory; {advice}",
+        quoted(path)
+    ))
 }
 
 /// Replay the whole log, including uncommitted entries, and return the resulting state.
 fn replay(opened: &Opened, path: &Path) -> Result<Start, Error> {
-    let Restored { snapshot, entries, .. } = &opened.restored;
-    match entries.last().map(|entry| entry.index).or(snapshot.as_ref().map(|snapshot| snapshot.index)) {
-        None | Some(0) => Err(Exit::Directory
-            .because(quoted(path) + " has no log, because its node never joined a cluster; just start it")),
+    let Restored {
+        snapshot, entries, ..
+    } = &opened.restored;
+    match entries
+        .last()
+        .map(|entry| entry.index)
+        .or(snapshot.as_ref().map(|snapshot| snapshot.index))
+    {
+        None | Some(0) => Err(Exit::Directory.because(
+            quoted(path) + " has no log, because its node never joined a cluster; just start it",
+        )),
         Some(last) => snapshot_file::make(opened.store.reader(), last)
             .and_then(|(file, _)| Start::read(&file))
             .map_err(|problem| bad_log(path, &problem)),
@@ -278,14 +375,22 @@ fn read_backup(path: Option<&Path>) -> Result<Start, Error> {
     let read = match path {
         Some(path) => std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut data)),
         None if io::stdin().is_terminal() => {
-            return Err(Exit::Usage.because("standard input is a terminal; redirect it from the backup"));
+            return Err(
+                Exit::Usage.because("standard input is a terminal; redirect it from the backup")
+            );
         }
         None => io::stdin().read_to_end(&mut data),
     };
     read.map_err(|error| {
-        Exit::Usage.because(format!("--snapshot: {name} {}", unreadable(path.unwrap_or(Path::new(".")), &error)))
+        Exit::Usage.because(format!(
+            "--snapshot: {name} {}",
+            unreadable(path.unwrap_or(Path::new(".")), &error)
+        ))
     })?;
-    if let Some((tool, _)) = COMPRESSORS.iter().find(|(_, magic)| data.starts_with(magic)) {
+    if let Some((tool, _)) = COMPRESSORS
+        .iter()
+        .find(|(_, magic)| data.starts_with(magic))
+    {
         let text = format!("--snapshot: {name} is compressed; unpack it first with `{tool} -d`");
         return Err(Exit::Directory.because(text));
     }
@@ -302,7 +407,10 @@ fn read_backup(path: Option<&Path>) -> Result<Start, Error> {
 }
 
 /// Open and lock a data directory for the duration of `work`.
-fn with_store<T>(path: &Path, work: impl FnOnce(&mut Opened) -> Result<T, Error>) -> Result<T, Error> {
+fn with_store<T>(
+    path: &Path,
+    work: impl FnOnce(&mut Opened) -> Result<T, Error>,
+) -> Result<T, Error> {
     interrupts::defer(|| {
         let locked = lock(path).map_err(|error| failure(path, error))?;
         let opened = open_store(locked.directory.clone()).map_err(|error| failure(path, error));
@@ -315,8 +423,15 @@ fn with_store<T>(path: &Path, work: impl FnOnce(&mut Opened) -> Result<T, Error>
 }
 
 /// Like `with_store`, but nothing on the disk changes.
-fn with_untouched_store<T>(path: &Path, work: impl FnOnce(&mut Opened) -> Result<T, Error>) -> Result<T, Error> {
-    work(&mut untouched(path).and_then(open_store).map_err(|error| failure(path, error))?)
+fn with_untouched_store<T>(
+    path: &Path,
+    work: impl FnOnce(&mut Opened) -> Result<T, Error>,
+) -> Result<T, Error> {
+    work(
+        &mut untouched(path)
+            .and_then(open_store)
+            .map_err(|error| failure(path, error))?,
+    )
 }
 
 /// Give root's files to the directory's owner, because the server runs as that user.
@@ -346,9 +461,11 @@ fn cause(path: &Path, error: &io::Error) -> String {
 pub fn failure(path: &Path, error: impl Into<OpenError>) -> Error {
     match error.into() {
         OpenError::Unusable(text) => Exit::Directory.because(text),
-        OpenError::Inaccessible(error) => {
-            Exit::Directory.because(format!("data directory {} can't be used: {}", path.display(), cause(path, &error)))
-        }
+        OpenError::Inaccessible(error) => Exit::Directory.because(format!(
+            "data directory {} can't be used: {}",
+            path.display(),
+            cause(path, &error)
+        )),
         OpenError::Io(error) => Exit::Disk.because(format!(
             "data directory {} can't be read or written: {}",
             quoted(path),

@@ -32,43 +32,97 @@ fn open(options: &Options, timeout_s: u64) -> Result<Calls, Error> {
 
 pub fn status(options: &Options) -> Result<String, Error> {
     let status = open(options, TIMEOUT_S)?.call(Method::Status, &StatusRequest {})?;
-    Ok(if options.json { indented(&status_json(&status)) } else { status_table(&status) })
+    Ok(if options.json {
+        indented(&status_json(&status))
+    } else {
+        status_table(&status)
+    })
 }
 
 pub fn tickets(options: &Options) -> Result<String, Error> {
     let calls = open(options, LISTING_TIMEOUT_S)?;
-    list(options, |after, limit| page_of_tickets(&calls, ListTicketsRequest { key: options.key.clone(), after, limit }))
+    list(options, |after, limit| {
+        page_of_tickets(
+            &calls,
+            ListTicketsRequest {
+                key: options.key.clone(),
+                after,
+                limit,
+            },
+        )
+    })
 }
 
 fn page_of_tickets(calls: &Calls, request: ListTicketsRequest) -> Result<Page<Ticket>, Error> {
-    let ListTicketsResponse { state, tickets, next_after } = calls.call(Method::ListTickets, &request)?;
-    Ok(Page { state, items: tickets, after: next_after })
+    let ListTicketsResponse {
+        state,
+        tickets,
+        next_after,
+    } = calls.call(Method::ListTickets, &request)?;
+    Ok(Page {
+        state,
+        items: tickets,
+        after: next_after,
+    })
 }
 
 pub fn waiters(options: &Options) -> Result<String, Error> {
     let calls = open(options, LISTING_TIMEOUT_S)?;
     list(options, |after, limit| {
-        let request = ListWaitersRequest { key: options.key.clone(), after, limit };
-        let ListWaitersResponse { state, waiters, next_after } = calls.call(Method::ListWaiters, &request)?;
-        Ok(Page { state, items: waiters, after: next_after })
+        let request = ListWaitersRequest {
+            key: options.key.clone(),
+            after,
+            limit,
+        };
+        let ListWaitersResponse {
+            state,
+            waiters,
+            next_after,
+        } = calls.call(Method::ListWaiters, &request)?;
+        Ok(Page {
+            state,
+            items: waiters,
+            after: next_after,
+        })
     })
 }
 
-fn list<T: Listed>(options: &Options, page: impl Fn(u64, u32) -> Result<Page<T>, Error>) -> Result<String, Error> {
-    let wanted = if options.all { u64::MAX } else { options.limit.unwrap_or(DEFAULT_LIMIT) };
-    let Page { state, items, after } = collect(page, options.after, wanted)?;
+fn list<T: Listed>(
+    options: &Options,
+    page: impl Fn(u64, u32) -> Result<Page<T>, Error>,
+) -> Result<String, Error> {
+    let wanted = if options.all {
+        u64::MAX
+    } else {
+        options.limit.unwrap_or(DEFAULT_LIMIT)
+    };
+    let Page {
+        state,
+        items,
+        after,
+    } = collect(page, options.after, wanted)?;
     if options.json {
         let listed = with_state(&state).with(T::PLURAL, Vec::from_iter(items.iter().map(T::json)));
-        return Ok(indented(&listed.with("next_after", after.map(|after| after.to_string()))));
+        return Ok(indented(
+            &listed.with("next_after", after.map(|after| after.to_string())),
+        ));
     }
-    let more = after.map_or(String::new(), |after| format!("there are more; add --after {after} or --all\n"));
+    let more = after.map_or(String::new(), |after| {
+        format!("there are more; add --after {after} or --all\n")
+    });
     Ok(state_line(&state) + &T::table(&items) + &more)
 }
 
 /// Fetch pages until there are enough items or no more pages. The state is that of the first page.
-fn collect<T>(page: impl Fn(u64, u32) -> Result<Page<T>, Error>, after: u64, wanted: u64) -> Result<Page<T>, Error> {
+fn collect<T>(
+    page: impl Fn(u64, u32) -> Result<Page<T>, Error>,
+    after: u64,
+    wanted: u64,
+) -> Result<Page<T>, Error> {
     let mut all = page(after, wanted.min(PAGE_MAX) as u32)?;
-    while let (Some(after), missing @ 1..) = (all.after, wanted.saturating_sub(all.items.len() as u64)) {
+    while let (Some(after), missing @ 1..) =
+        (all.after, wanted.saturating_sub(all.items.len() as u64))
+    {
         let next = page(after, missing.min(PAGE_MAX) as u32)?;
         all.items.extend(next.items);
         all.after = next.after;
@@ -77,13 +131,21 @@ fn collect<T>(page: impl Fn(u64, u32) -> Result<Page<T>, Error>, after: u64, wan
 }
 
 pub fn force_release(options: &Options) -> Result<String, Error> {
-    let request =
-        ForceReleaseRequest { key: options.key.clone(), token: options.token, reason: options.reason.clone() };
-    let ForceReleaseResponse { state, released } = open(options, TIMEOUT_S)?.call(Method::ForceRelease, &request)?;
+    let request = ForceReleaseRequest {
+        key: options.key.clone(),
+        token: options.token,
+        reason: options.reason.clone(),
+    };
+    let ForceReleaseResponse { state, released } =
+        open(options, TIMEOUT_S)?.call(Method::ForceRelease, &request)?;
     let released = released.unwrap_or_default();
     Ok(match options.json {
         true => indented(&with_state(&state).with("released", released.json())),
-        false => format!("{}released:\n{}", state_line(&state), Ticket::table(&[released])),
+        false => format!(
+            "{}released:\n{}",
+            state_line(&state),
+            Ticket::table(&[released])
+        ),
     })
 }
 
@@ -91,23 +153,49 @@ pub fn force_release(options: &Options) -> Result<String, Error> {
 pub fn release_prefix(options: &Options) -> Result<String, Error> {
     let calls = open(options, LISTING_TIMEOUT_S)?;
     let page = |after, limit| {
-        let mut page = page_of_tickets(&calls, ListTicketsRequest { key: Vec::new(), after, limit })?;
-        page.items.retain(|ticket| ticket.keys.iter().any(|key| key.starts_with(&options.key)));
+        let mut page = page_of_tickets(
+            &calls,
+            ListTicketsRequest {
+                key: Vec::new(),
+                after,
+                limit,
+            },
+        )?;
+        page.items
+            .retain(|ticket| ticket.keys.iter().any(|key| key.starts_with(&options.key)));
         Ok(page)
     };
     let Page { state, items, .. } = collect(page, 0, u64::MAX)?;
-    let found = if options.yes { release_all(&calls, &items, &options.reason)? } else { items };
+    let found = if options.yes {
+        release_all(&calls, &items, &options.reason)?
+    } else {
+        items
+    };
     if options.json {
         let tickets = Vec::from_iter(found.iter().map(Ticket::json));
-        return Ok(indented(&with_state(&state).with("dry_run", !options.yes).with("tickets", tickets)));
+        return Ok(indented(
+            &with_state(&state)
+                .with("dry_run", !options.yes)
+                .with("tickets", tickets),
+        ));
     }
     let table = match found.len() {
         0 => String::new(),
         1..=TICKETS_SHOWN => Ticket::table(&found),
-        count => format!("{}and {} more\n", Ticket::table(&found[..TICKETS_SHOWN]), count - TICKETS_SHOWN),
+        count => format!(
+            "{}and {} more\n",
+            Ticket::table(&found[..TICKETS_SHOWN]),
+            count - TICKETS_SHOWN
+        ),
     };
-    let (state, what) =
-        (state_line(&state), format!("{} under {}", counted(found.len(), "ticket"), readable(&options.key)));
+    let (state, what) = (
+        state_line(&state),
+        format!(
+            "{} under {}",
+            counted(found.len(), "ticket"),
+            readable(&options.key)
+        ),
+    );
     Ok(match options.yes {
         true => format!("{state}{table}released {what}\n"),
         false => format!("{state}{table}would release {what}; add --yes to do it\n"),
@@ -117,44 +205,82 @@ pub fn release_prefix(options: &Options) -> Result<String, Error> {
 /// Release tickets, and return those that hadn't ended in the meantime.
 fn release_all(calls: &Calls, found: &[Ticket], reason: &str) -> Result<Vec<Ticket>, Error> {
     let release = |ticket: &Ticket| {
-        let request = ForceReleaseRequest { key: ticket.keys[0].clone(), token: ticket.token, reason: reason.into() };
-        Ok(calls.call_if_found::<ForceReleaseResponse>(Method::ForceRelease, &request)?.map(|_| ticket.clone()))
+        let request = ForceReleaseRequest {
+            key: ticket.keys[0].clone(),
+            token: ticket.token,
+            reason: reason.into(),
+        };
+        Ok(calls
+            .call_if_found::<ForceReleaseResponse>(Method::ForceRelease, &request)?
+            .map(|_| ticket.clone()))
     };
     let mut released = Vec::new();
     for tickets in found.chunks(RELEASES_AT_ONCE) {
         let results: Vec<Result<_, Error>> = std::thread::scope(|scope| {
-            let start = |ticket| (ticket, std::thread::Builder::new().spawn_scoped(scope, move || release(ticket)));
-            let finished = Vec::from_iter(tickets.iter().map(start)).into_iter().map(|(ticket, thread)| match thread {
-                Ok(thread) => thread.join().expect("a panic ends the process"),
-                // A container may have no thread to spare.
-                Err(_) => release(ticket),
-            });
+            let start = |ticket| {
+                (
+                    ticket,
+                    std::thread::Builder::new().spawn_scoped(scope, move || release(ticket)),
+                )
+            };
+            let finished =
+                Vec::from_iter(tickets.iter().map(start))
+                    .into_iter()
+                    .map(|(ticket, thread)| match thread {
+                        Ok(thread) => thread.join().expect("a panic ends the process"),
+                        // A container may have no thread to spare.
+                        Err(_) => release(ticket),
+                    });
             finished.collect()
         });
         released.extend(results.iter().flatten().flatten().cloned());
         if let Some(Error { exit, text }) = results.into_iter().find_map(Result::err) {
-            return Err(exit.because(format!("stopped after {} of {} tickets: {text}", released.len(), found.len())));
+            return Err(exit.because(format!(
+                "stopped after {} of {} tickets: {text}",
+                released.len(),
+                found.len()
+            )));
         }
     }
     Ok(released)
 }
 
 pub fn transfer(options: &Options) -> Result<String, Error> {
-    let (calls, request) =
-        (open(options, TIMEOUT_S)?, TransferLeadRequest { slot: options.to, reason: options.reason.clone() });
+    let (calls, request) = (
+        open(options, TIMEOUT_S)?,
+        TransferLeadRequest {
+            slot: options.to,
+            reason: options.reason.clone(),
+        },
+    );
     let TransferLeadResponse { state } = calls.call(Method::TransferLead, &request)?;
-    let text = format!("leadership is being transferred; `{} status` shows the new leader", calls.target.command);
+    let text = format!(
+        "leadership is being transferred; `{} status` shows the new leader",
+        calls.target.command
+    );
     Ok(done(options, &state, &text, |json| json))
 }
 
 pub fn drain(options: &Options) -> Result<String, Error> {
-    let request = DrainRequest { reason: options.reason.clone() };
+    let request = DrainRequest {
+        reason: options.reason.clone(),
+    };
     let DrainResponse { state } = open(options, TIMEOUT_S)?.call(Method::Drain, &request)?;
-    Ok(done(options, &state, "the server is shutting down, which takes at most 10 s", |json| json))
+    Ok(done(
+        options,
+        &state,
+        "the server is shutting down, which takes at most 10 s",
+        |json| json,
+    ))
 }
 
 /// Return the node's state, followed by `text` or by the fields that `add` adds.
-pub fn done(options: &Options, state: &Option<AppliedState>, text: &str, add: impl Fn(Object) -> Object) -> String {
+pub fn done(
+    options: &Options,
+    state: &Option<AppliedState>,
+    text: &str,
+    add: impl Fn(Object) -> Object,
+) -> String {
     match options.json {
         true => indented(&add(with_state(state))),
         false => format!("{}{text}\n", state_line(state)),

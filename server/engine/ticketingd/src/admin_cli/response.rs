@@ -48,7 +48,11 @@ impl<R: Read> Body<R> {
         // Another protocol may never send the end of a line.
         match input.fill_buf()? {
             [_, _, _, 4, 0, 0, 0, 0, 0, ..] => return Err(Fault::Http2),
-            start if start.iter().zip(b"HTTP/").all(|(got, wanted)| got == wanted) => {}
+            start
+                if start
+                    .iter()
+                    .zip(b"HTTP/")
+                    .all(|(got, wanted)| got == wanted) => {}
             _ => return Err(unexpected("the response is not HTTP/1.1")),
         }
         while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
@@ -58,14 +62,35 @@ impl<R: Read> Body<R> {
         let mut response = httparse::Response::new(&mut headers);
         response.parse(&head).map_err(unexpected)?;
         let header = |name: &str| {
-            let found = response.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-            Some(String::from_utf8_lossy(found.value).split(';').next()?.trim().to_ascii_lowercase())
+            let found = response
+                .headers
+                .iter()
+                .find(|header| header.name.eq_ignore_ascii_case(name))?;
+            Some(
+                String::from_utf8_lossy(found.value)
+                    .split(';')
+                    .next()?
+                    .trim()
+                    .to_ascii_lowercase(),
+            )
         };
         // The server sends no chunks, but a proxy in front of it may.
-        let has_more_chunks = header("transfer-encoding").is_some_and(|encoding| encoding == "chunked");
-        let left = if has_more_chunks { Some(0) } else { header("content-length").and_then(|it| it.parse().ok()) };
-        let mut body = Body { input, left, has_more_chunks };
-        match (response.code.unwrap_or(0), header("content-type").unwrap_or_default()) {
+        let has_more_chunks =
+            header("transfer-encoding").is_some_and(|encoding| encoding == "chunked");
+        let left = if has_more_chunks {
+            Some(0)
+        } else {
+            header("content-length").and_then(|it| it.parse().ok())
+        };
+        let mut body = Body {
+            input,
+            left,
+            has_more_chunks,
+        };
+        match (
+            response.code.unwrap_or(0),
+            header("content-type").unwrap_or_default(),
+        ) {
             (200, got) if got == content_type => Ok(body),
             (201.., got) if got == "application/json" => Err(refusal(&body.whole()?)),
             (status, got) => Err(unexpected(format!("the status is {status}, with '{got}'"))),
@@ -115,12 +140,16 @@ impl<R: Read> Read for Body<R> {
             while line.trim_ascii().is_empty() {
                 read_line(&mut self.input, &mut line)?;
             }
-            let Ok(httparse::Status::Complete((_, size))) = httparse::parse_chunk_size(line.trim_ascii_start()) else {
+            let Ok(httparse::Status::Complete((_, size))) =
+                httparse::parse_chunk_size(line.trim_ascii_start())
+            else {
                 return Err(ErrorKind::InvalidData.into());
             };
             (self.left, self.has_more_chunks) = (Some(size), size > 0);
         }
-        let Some(left) = &mut self.left else { return self.input.read(buffer) };
+        let Some(left) = &mut self.left else {
+            return self.input.read(buffer);
+        };
         match (&mut self.input).take(*left).read(buffer)? {
             0 if *left > 0 && !buffer.is_empty() => Err(ErrorKind::UnexpectedEof.into()),
             bytes => {
@@ -132,7 +161,10 @@ impl<R: Read> Read for Body<R> {
 }
 
 fn read_line(input: &mut impl BufRead, lines: &mut Vec<u8>) -> io::Result<()> {
-    match input.take((HEADER_BYTES_MAX - lines.len()) as u64).read_until(b'\n', lines)? {
+    match input
+        .take((HEADER_BYTES_MAX - lines.len()) as u64)
+        .read_until(b'\n', lines)?
+    {
         0 => Err(ErrorKind::UnexpectedEof.into()),
         _ => Ok(()),
     }
@@ -143,9 +175,17 @@ fn too_large() -> Fault {
 }
 
 fn refusal(json: &[u8]) -> Fault {
-    let is_code = |code: &String| !code.is_empty() && code.bytes().all(|it| it.is_ascii_alphabetic() || it == b'_');
+    let is_code = |code: &String| {
+        !code.is_empty()
+            && code
+                .bytes()
+                .all(|it| it.is_ascii_alphabetic() || it == b'_')
+    };
     match text_field(json, "code").filter(is_code) {
-        Some(code) => Fault::Refused(code.to_ascii_lowercase(), text_field(json, "message").unwrap_or_default()),
+        Some(code) => Fault::Refused(
+            code.to_ascii_lowercase(),
+            text_field(json, "message").unwrap_or_default(),
+        ),
         None => unexpected("the error has no code"),
     }
 }
@@ -155,7 +195,11 @@ fn text_field(json: &[u8], name: &str) -> Option<String> {
     let mut rest = std::str::from_utf8(json).ok()?;
     loop {
         let (found, after) = string(rest.split_once('"')?.1)?;
-        match after.trim_start().strip_prefix(':').and_then(|value| value.trim_start().strip_prefix('"')) {
+        match after
+            .trim_start()
+            .strip_prefix(':')
+            .and_then(|value| value.trim_start().strip_prefix('"'))
+        {
             Some(value) if found == name => return Some(string(value)?.0),
             _ => rest = after,
         }
@@ -170,10 +214,15 @@ fn string(text: &str) -> Option<(String, &str)> {
             '"' => return Some((String::from_utf16_lossy(&units), letters.as_str())),
             '\\' => match letters.next()? {
                 'u' => {
-                    units.push(u16::from_str_radix(&String::from_iter(letters.by_ref().take(4)), 16).ok()?);
+                    units.push(
+                        u16::from_str_radix(&String::from_iter(letters.by_ref().take(4)), 16)
+                            .ok()?,
+                    );
                     continue;
                 }
-                escaped => "bfnrt".find(escaped).map_or(escaped, |at| b"\x08\x0c\n\r\t"[at].into()),
+                escaped => "bfnrt"
+                    .find(escaped)
+                    .map_or(escaped, |at| b"\x08\x0c\n\r\t"[at].into()),
             },
             letter => letter,
         };
@@ -186,6 +235,9 @@ fn the_fields_of_an_error_are_found_behind_lookalikes() {
     let json =
         br#"{"x": "\"code\": \"no\"", "y": "code", "error" : {"code" : "aborted", "message": "\ud83d\ude00\n\\"}}"#;
     assert_eq!(text_field(json, "code").as_deref(), Some("aborted"));
-    assert_eq!(text_field(json, "message").as_deref(), Some("\u{1f600}\n\\"));
+    assert_eq!(
+        text_field(json, "message").as_deref(),
+        Some("\u{1f600}\n\\")
+    );
     assert!((0..60).all(|end| text_field(&json[..end], "code").is_none()));
 }

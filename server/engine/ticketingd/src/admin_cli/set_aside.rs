@@ -31,14 +31,22 @@ pub fn set_aside(options: &Options) -> Result<String, Error> {
     }
     // The store isn't opened, because a damaged directory is the usual reason for this command.
     let locked = disk::lock(path, true).map_err(|error| failure(path, error))?;
-    let found = locked.directory.list().map_err(|error| failure(path, error))?;
+    let found = locked
+        .directory
+        .list()
+        .map_err(|error| failure(path, error))?;
     if found.is_empty() {
         return Ok(report(options, None, &[]));
     }
     if !found.iter().any(|name| is_of_a_node(name)) {
         return Err(not_a_data_directory(path));
     }
-    let names = Vec::from_iter(found.iter().map(String::as_str).filter(|&name| name != SETTING_ASIDE_FILE));
+    let names = Vec::from_iter(
+        found
+            .iter()
+            .map(String::as_str)
+            .filter(|&name| name != SETTING_ASIDE_FILE),
+    );
     let number = destination(path, &names, names.len() < found.len())?.to_string();
     let to = path.join(SET_ASIDE_FOLDER).join(&number);
     if !options.yes {
@@ -58,21 +66,35 @@ fn is_of_a_node(name: &str) -> bool {
     let lasting = name.strip_suffix(TEMPORARY_SUFFIX).unwrap_or(name);
     lasting == IDENTITY_FILE
         || StopFile::ALL.iter().any(|file| file.name() == lasting)
-        || [SEGMENT_PREFIX, SNAPSHOT_PREFIX].iter().any(|prefix| name.starts_with(prefix))
+        || [SEGMENT_PREFIX, SNAPSHOT_PREFIX]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
 }
 
 /// Return the number of the interrupted run's folder if there was one, or else of the next folder.
 fn destination(path: &Path, names: &[&str], is_begun: bool) -> Result<u32, Error> {
     let parent = path.join(SET_ASIDE_FOLDER);
     if parent.symlink_metadata().is_ok_and(|found| !found.is_dir()) {
-        return Err(Exit::Directory.because(quoted(parent) + " is a link or a file; rename it first"));
+        return Err(
+            Exit::Directory.because(quoted(parent) + " is a link or a file; rename it first")
+        );
     }
     let list = |folder: &Path| names_in(folder).map_err(|error| failure(path, error));
-    let is_number = |name: &String| name.len() <= NUMBER_DIGITS_MAX && name.bytes().all(|byte| byte.is_ascii_digit());
-    let last = list(&parent)?.into_iter().filter(is_number).flat_map(|name| name.parse()).max().unwrap_or(1_u32);
+    let is_number = |name: &String| {
+        name.len() <= NUMBER_DIGITS_MAX && name.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let last = list(&parent)?
+        .into_iter()
+        .filter(is_number)
+        .flat_map(|name| name.parse())
+        .max()
+        .unwrap_or(1_u32);
     let folder = parent.join(last.to_string());
     let taken = list(&folder)?;
-    match names.iter().find(|&name| taken.iter().any(|other| other == name)) {
+    match names
+        .iter()
+        .find(|&name| taken.iter().any(|other| other == name))
+    {
         _ if !is_begun => Ok(last + u32::from(!taken.is_empty())),
         None => Ok(last),
         Some(twice) => Err(Exit::Directory.because(format!(
@@ -86,7 +108,9 @@ fn destination(path: &Path, names: &[&str], is_begun: bool) -> Result<u32, Error
 fn names_in(folder: &Path) -> io::Result<Vec<String>> {
     match folder.read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into())).collect(),
+        entries => entries?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into()))
+            .collect(),
     }
 }
 
@@ -94,10 +118,19 @@ fn report(options: &Options, to: Option<&Path>, names: &[&str]) -> String {
     let shown = |path: &Path| readable(path.as_os_str().as_encoded_bytes());
     match to {
         _ if options.json => indented(
-            &Object::new().with("moved_to", to.map(|to| to.display().to_string())).with("files", names.to_vec()),
+            &Object::new()
+                .with("moved_to", to.map(|to| to.display().to_string()))
+                .with("files", names.to_vec()),
         ),
-        Some(to) => format!("set aside: moved {} to {}\n", counted(names.len(), "file"), shown(to)),
-        None => format!("nothing to set aside: {} is empty or doesn't exist\n", shown(&options.data_dir)),
+        Some(to) => format!(
+            "set aside: moved {} to {}\n",
+            counted(names.len(), "file"),
+            shown(to)
+        ),
+        None => format!(
+            "nothing to set aside: {} is empty or doesn't exist\n",
+            shown(&options.data_dir)
+        ),
     }
 }
 
@@ -115,11 +148,19 @@ mod unix {
     pub fn move_files(path: &Path, names: &[&str], number: &str) -> io::Result<()> {
         let top = File::open(path)?;
         let to = make_folder(&make_folder(&top, SET_ASIDE_FOLDER)?, number)?;
-        openat(&top, SETTING_ASIDE_FILE, OFlags::CREATE | OFlags::NOFOLLOW, Mode::RUSR | Mode::WUSR)?;
+        openat(
+            &top,
+            SETTING_ASIDE_FILE,
+            OFlags::CREATE | OFlags::NOFOLLOW,
+            Mode::RUSR | Mode::WUSR,
+        )?;
         top.sync_all()?;
         // Older releases refuse the mark only once the identity is gone.
         for is_identity in [true, false] {
-            for &name in names.iter().filter(|&&name| (name == IDENTITY_FILE) == is_identity) {
+            for &name in names
+                .iter()
+                .filter(|&&name| (name == IDENTITY_FILE) == is_identity)
+            {
                 renameat(&top, name, &to, name)?;
             }
             to.sync_all()?;
@@ -136,7 +177,12 @@ mod unix {
             Err(error) => return Err(error.into()),
         }
         // The directory's owner could plant a link, to have root give away another folder.
-        let folder = File::from(openat(parent, name, OFlags::DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?);
+        let folder = File::from(openat(
+            parent,
+            name,
+            OFlags::DIRECTORY | OFlags::NOFOLLOW,
+            Mode::empty(),
+        )?);
         if rustix::process::geteuid().is_root() && folder.metadata()?.uid() == 0 {
             let owner = parent.metadata()?;
             fchown(&folder, Some(owner.uid()), Some(owner.gid()))?;

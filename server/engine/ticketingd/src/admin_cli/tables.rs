@@ -20,7 +20,9 @@ const STATES: &[&str] = &["attached", "held_back", "detached"];
 const STANDALONE_CONTEXT: &[u8] = b"ticketing/single/v3";
 
 fn name(names: &[&'static str], value: i32) -> Option<&'static str> {
-    names.get(usize::try_from(value).ok()?.checked_sub(1)?).copied()
+    names
+        .get(usize::try_from(value).ok()?.checked_sub(1)?)
+        .copied()
 }
 
 fn escape(text: &str) -> String {
@@ -41,10 +43,22 @@ fn cells(line: &str) -> Vec<String> {
 
 /// Return the first line of output, which describes the node and how up to date it is.
 pub fn state_line(state: &Option<AppliedState>) -> String {
-    let AppliedState { mode, role, slot, term, index, cluster_time_ms, leader } = state.clone().unwrap_or_default();
-    let (mode, role) = (name(MODES, mode).unwrap_or("?"), name(ROLES, role).unwrap_or("?"));
+    let AppliedState {
+        mode,
+        role,
+        slot,
+        term,
+        index,
+        cluster_time_ms,
+        leader,
+    } = state.clone().unwrap_or_default();
+    let (mode, role) = (
+        name(MODES, mode).unwrap_or("?"),
+        name(ROLES, role).unwrap_or("?"),
+    );
     let slot = slot.map_or(String::new(), |slot| format!(", slot {slot}"));
-    let leader = non_empty(escape(&leader)).map_or(String::new(), |leader| format!(", leader {leader}"));
+    let leader =
+        non_empty(escape(&leader)).map_or(String::new(), |leader| format!(", leader {leader}"));
     format!("{mode}: {role}{slot}, term {term}, index {index}, cluster time {cluster_time_ms}ms{leader}\n")
 }
 
@@ -76,18 +90,31 @@ pub trait Listed: Sized {
     fn json(&self) -> Object {
         let limit = self.keys_and_limit().1;
         let is_shared = limit == HOLDER_LIMIT_SHARED.into();
-        self.json_without_limit().with("limit", (!is_shared).then_some(limit.max(1))).with("shared", is_shared)
+        self.json_without_limit()
+            .with("limit", (!is_shared).then_some(limit.max(1)))
+            .with("shared", is_shared)
     }
 
     /// Format a table, with a column of limits unless all rows are exclusive.
     fn table(items: &[Self]) -> String {
         let has_limits = items.iter().any(|item| item.keys_and_limit().1 > 1);
-        let head = cells(&format!("{}{} KEYS", Self::HEAD, if has_limits { " LIMIT" } else { "" }));
+        let head = cells(&format!(
+            "{}{} KEYS",
+            Self::HEAD,
+            if has_limits { " LIMIT" } else { "" }
+        ));
         let rows = items.iter().map(|item| {
             let (mut row, (keys, limit)) = (item.cells(), item.keys_and_limit());
-            let limit = if limit == HOLDER_LIMIT_SHARED.into() { "shared".into() } else { limit.to_string() };
+            let limit = if limit == HOLDER_LIMIT_SHARED.into() {
+                "shared".into()
+            } else {
+                limit.to_string()
+            };
             row.extend(has_limits.then_some(limit));
-            row.push(joined(keys.iter().map(|key| readable(key).replace(',', "\\x2c")), ","));
+            row.push(joined(
+                keys.iter().map(|key| readable(key).replace(',', "\\x2c")),
+                ",",
+            ));
             row
         });
         align(&Vec::from_iter([head].into_iter().chain(rows)))
@@ -107,9 +134,20 @@ impl Listed for Ticket {
     const HEAD: &str = "TOKEN HELD LEFT NAME PEER CLIENT";
 
     fn cells(&self) -> Vec<String> {
-        let (held, left, peer) = (duration(self.held_ms), duration(self.left_ms), readable(self.peer.as_bytes()));
+        let (held, left, peer) = (
+            duration(self.held_ms),
+            duration(self.left_ms),
+            readable(self.peer.as_bytes()),
+        );
         let name = client_name(&self.name, &self.last_name);
-        vec![self.token.to_string(), held, left, name, or_dash(peer), self.owner.to_string()]
+        vec![
+            self.token.to_string(),
+            held,
+            left,
+            name,
+            or_dash(peer),
+            self.owner.to_string(),
+        ]
     }
 
     fn keys_and_limit(&self) -> (&[Vec<u8>], u32) {
@@ -162,61 +200,107 @@ impl Listed for Waiter {
                 ("peer", escape(&self.peer)),
                 ("last_name", escape(&self.last_name)),
             ])
-            .with_all([("waited_ms", Some(self.waited_ms)), ("left_ms", self.left_ms)])
+            .with_all([
+                ("waited_ms", Some(self.waited_ms)),
+                ("left_ms", self.left_ms),
+            ])
     }
 }
 
 /// Format a node's status, followed by a table of the cluster's slots.
 pub fn status_table(status: &StatusResponse) -> String {
-    let StatusResponse { tickets, waiters_attached, waiters_held_back, waiters_detached, .. } = status;
+    let StatusResponse {
+        tickets,
+        waiters_attached,
+        waiters_held_back,
+        waiters_detached,
+        ..
+    } = status;
     let mut rows = Vec::new();
     let mut add = |name: &str, text: String| rows.push(vec![name.into(), text]);
     if let Some(pause) = &status.grants_paused {
         let (left, why) = (duration(pause.left_ms), defused(pause.why.as_bytes()));
-        add("grants paused", format!("for another {left}, because {why}"));
+        add(
+            "grants paused",
+            format!("for another {left}, because {why}"),
+        );
     }
     if !status.not_ready.is_empty() {
         add("not ready", defused(status.not_ready.as_bytes()));
     }
-    add("version", format!("{} ({})", escape(&status.version), escape(&status.engine)));
+    add(
+        "version",
+        format!("{} ({})", escape(&status.version), escape(&status.engine)),
+    );
     add("up", duration(status.uptime_ms));
-    add("draining", if status.draining { "yes" } else { "no" }.into());
+    add(
+        "draining",
+        if status.draining { "yes" } else { "no" }.into(),
+    );
     match status.shared_tickets {
         0 => add("tickets", format!("{tickets} of {} keys", status.held_keys)),
-        shared => add("tickets", format!("{tickets}, of which {shared} are shared")),
+        shared => add(
+            "tickets",
+            format!("{tickets}, of which {shared} are shared"),
+        ),
     }
     add("waiters", format!("{waiters_attached} attached, {waiters_held_back} held back, {waiters_detached} detached"));
     add("longest queue", status.longest_queue.to_string());
     add("oldest waiter", duration(status.oldest_waiter_age_ms));
     add("connections", status.connections.to_string());
     add("grants", status.grants.to_string());
-    add("loop lag", format!("{:.1}ms", status.loop_lag_us as f64 / 1e3));
+    add(
+        "loop lag",
+        format!("{:.1}ms", status.loop_lag_us as f64 / 1e3),
+    );
     if let Some(id) = node_id(status.node_id) {
         add("node id", id);
-        add("cluster id", non_empty(hex(&status.cluster_id)).unwrap_or("none yet".into()));
+        add(
+            "cluster id",
+            non_empty(hex(&status.cluster_id)).unwrap_or("none yet".into()),
+        );
         add("committed", status.commit_index.to_string());
         add("checksum", hex(&status.checksum));
     }
     if status.table_version > 0 {
         add("table version", table_version(status));
     }
-    add("fingerprint", fingerprint(status).unwrap_or("none yet".into()));
-    let members = if status.members.is_empty() { String::new() } else { format!("\n{}", members(&status.members)) };
+    add(
+        "fingerprint",
+        fingerprint(status).unwrap_or("none yet".into()),
+    );
+    let members = if status.members.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}", members(&status.members))
+    };
     state_line(&status.state) + &align(&rows) + &members
 }
 
 fn table_version(status: &StatusResponse) -> String {
-    let old = status.members.iter().filter(|member| member.blocks_upgrade).map(|member| {
-        let why = if member.table_version.unwrap_or(0) > 0 { "old release" } else { "not connected" };
-        format!("slot {} ({why})", member.slot)
-    });
+    let old = status
+        .members
+        .iter()
+        .filter(|member| member.blocks_upgrade)
+        .map(|member| {
+            let why = if member.table_version.unwrap_or(0) > 0 {
+                "old release"
+            } else {
+                "not connected"
+            };
+            format!("slot {} ({why})", member.slot)
+        });
     let waits = non_empty(joined(old, ", ")).map(|old| format!("; the upgrade waits for {old}"));
     format!("{}{}", status.table_version, waits.unwrap_or_default())
 }
 
 /// Return what identifies the server or cluster to clients, or None if the cluster hasn't been created yet.
 fn fingerprint(status: &StatusResponse) -> Option<String> {
-    let hashed = match status.state.as_ref().is_some_and(|state| state.mode == Mode::Cluster as i32) {
+    let hashed = match status
+        .state
+        .as_ref()
+        .is_some_and(|state| state.mode == Mode::Cluster as i32)
+    {
         false => STANDALONE_CONTEXT.into(),
         true if status.cluster_id.is_empty() => return None,
         true => [FINGERPRINT_CONTEXT, &status.cluster_id].concat(),
@@ -232,17 +316,26 @@ fn members(members: &[Member]) -> String {
             member.is_leader.then(|| "leader".into()),
             node_id(member.node_id),
             member.lag_entries.map(|entries| entries.to_string()),
-            member.heard_ms_ago.map(|ms| format!("{} ago", duration(ms))),
+            member
+                .heard_ms_ago
+                .map(|ms| format!("{} ago", duration(ms))),
             Some(readable(member.address.as_bytes())),
         ];
         row.map(|cell| or_dash(cell.unwrap_or_default())).into()
     });
-    align(&Vec::from_iter([cells("SLOT KIND ROLE NODE LAG HEARD ADDRESS")].into_iter().chain(rows)))
+    align(&Vec::from_iter(
+        [cells("SLOT KIND ROLE NODE LAG HEARD ADDRESS")]
+            .into_iter()
+            .chain(rows),
+    ))
 }
 
 pub fn status_json(status: &StatusResponse) -> Object {
     let pause = status.grants_paused.as_ref().map(|pause| {
-        Object::new().with("reason", &pause.reason).with("why", &pause.why).with("left_ms", pause.left_ms)
+        Object::new()
+            .with("reason", &pause.reason)
+            .with("why", &pause.why)
+            .with("left_ms", pause.left_ms)
     });
     let waiters = Object::new()
         .with("attached", status.waiters_attached)
@@ -264,13 +357,19 @@ pub fn status_json(status: &StatusResponse) -> Object {
         .with("oldest_waiter_age_ms", status.oldest_waiter_age_ms)
         .with("connections", status.connections)
         .with("grants", status.grants)
-        .with("loop_lag_ms", Raw(format!("{:?}", status.loop_lag_us as f64 / 1e3)))
+        .with(
+            "loop_lag_ms",
+            Raw(format!("{:?}", status.loop_lag_us as f64 / 1e3)),
+        )
         .with("node_id", node_id(status.node_id))
         .with("cluster_id", non_empty(hex(&status.cluster_id)))
         .with("fingerprint", fingerprint(status))
         .with("commit_index", status.commit_index)
         .with("checksum", non_empty(hex(&status.checksum)))
-        .with("members", Vec::from_iter(status.members.iter().map(member_json)))
+        .with(
+            "members",
+            Vec::from_iter(status.members.iter().map(member_json)),
+        )
 }
 
 fn member_json(member: &Member) -> Object {
@@ -282,6 +381,9 @@ fn member_json(member: &Member) -> Object {
         .with("address", escape(&member.address))
         .with("lag_entries", member.lag_entries)
         .with("heard_ms_ago", member.heard_ms_ago)
-        .with("table_version", member.table_version.filter(|&version| version > 0))
+        .with(
+            "table_version",
+            member.table_version.filter(|&version| version > 0),
+        )
         .with("blocks_upgrade", member.blocks_upgrade)
 }

@@ -72,8 +72,19 @@ impl Target {
             )));
         }
         let tls = is_tls.then(|| tls(options, &address)).transpose()?;
-        let timeout = Duration::from_millis(options.timeout_ms.unwrap_or(1000 * timeout_s).min(TIMEOUT_MS_MAX));
-        Ok(Target { address, secret, tls, timeout, command: command(options) })
+        let timeout = Duration::from_millis(
+            options
+                .timeout_ms
+                .unwrap_or(1000 * timeout_s)
+                .min(TIMEOUT_MS_MAX),
+        );
+        Ok(Target {
+            address,
+            secret,
+            tls,
+            timeout,
+            command: command(options),
+        })
     }
 }
 
@@ -86,14 +97,25 @@ fn command(options: &Options) -> String {
         ("tls-key", options.tls_key.as_deref()),
         ("tls-name", options.tls_name.as_ref().map(Path::new)),
     ];
-    let words = flags.into_iter().filter_map(|(name, value)| Some(format!(" --{name} {}", for_shell(value?))));
-    format!("{} admin{}{}", program(), if options.tls { " --tls" } else { "" }, String::from_iter(words))
+    let words = flags
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!(" --{name} {}", for_shell(value?))));
+    format!(
+        "{} admin{}{}",
+        program(),
+        if options.tls { " --tls" } else { "" },
+        String::from_iter(words)
+    )
 }
 
 /// Return a variable's value, which is empty if it isn't set.
 fn variable(name: &str) -> OsString {
-    let as_in_env_file = || std::env::vars_os().find(|(written, _)| variable_name(&written.to_string_lossy()) == name);
-    std::env::var_os(name).or_else(|| Some(as_in_env_file()?.1)).unwrap_or_default()
+    let as_in_env_file = || {
+        std::env::vars_os().find(|(written, _)| variable_name(&written.to_string_lossy()) == name)
+    };
+    std::env::var_os(name)
+        .or_else(|| Some(as_in_env_file()?.1))
+        .unwrap_or_default()
 }
 
 fn about_quotes(text: &OsStr) -> Option<&'static str> {
@@ -101,10 +123,20 @@ fn about_quotes(text: &OsStr) -> Option<&'static str> {
 }
 
 fn address(options: &Options) -> Result<Address, Error> {
-    let called = if options.address.is_some() { "--address" } else { ADDRESS_VARIABLE };
+    let called = if options.address.is_some() {
+        "--address"
+    } else {
+        ADDRESS_VARIABLE
+    };
     let from_variable = variable(ADDRESS_VARIABLE).to_string_lossy().into_owned();
-    let given = [options.address.as_deref().unwrap_or_default(), trimmed(&from_variable)];
-    let text = given.into_iter().find(|text| !text.is_empty()).unwrap_or(DEFAULT_ADDRESS);
+    let given = [
+        options.address.as_deref().unwrap_or_default(),
+        trimmed(&from_variable),
+    ];
+    let text = given
+        .into_iter()
+        .find(|text| !text.is_empty())
+        .unwrap_or(DEFAULT_ADDRESS);
     Address::parse(text).ok_or_else(|| {
         let too_long = format!(": {}", unix_path_limit());
         let cause = match (text.strip_prefix("unix:"), text.rsplit_once(':')) {
@@ -122,39 +154,61 @@ fn address(options: &Options) -> Result<Address, Error> {
             _ => ": the host must be an IP address, or a name in ASCII",
         };
         let (cause, text) = (about_quotes(text.as_ref()).unwrap_or(cause), quoted(text));
-        Exit::Usage.because(format!("{called} must be host:port, [v6]:port or unix:/path (got {text}{cause})"))
+        Exit::Usage.because(format!(
+            "{called} must be host:port, [v6]:port or unix:/path (got {text}{cause})"
+        ))
     })
 }
 
 fn secret(options: &Options) -> Result<Option<Bearer>, Error> {
-    let (text, file) = (variable(ADMIN_SECRET_VARIABLE), variable(SECRET_FILE_VARIABLE));
+    let (text, file) = (
+        variable(ADMIN_SECRET_VARIABLE),
+        variable(SECRET_FILE_VARIABLE),
+    );
     let has_file = !trimmed(&file.to_string_lossy()).is_empty();
     let wrong = |called: &str, why: String| Exit::Usage.because(format!("{called}: {why}"));
     let (called, path) = match &options.secret_file {
         Some(path) => ("--secret-file", path.clone()),
         None if !text.is_empty() => {
-            let found = Secret::new("default", text.as_encoded_bytes()).and_then(|it| fit_for_headers(vec![it]));
+            let found = Secret::new("default", text.as_encoded_bytes())
+                .and_then(|it| fit_for_headers(vec![it]));
             let note = match about_quotes(&text) {
                 Some(_) => ", whose quotes count as part of the secret".into(),
                 None if has_file => format!(", which overrides {SECRET_FILE_VARIABLE}"),
                 None => String::new(),
             };
-            let value = found.map_err(|why| wrong(ADMIN_SECRET_VARIABLE, why))?.remove(0).value;
-            return Ok(Some(Bearer { value, source: format!("{ADMIN_SECRET_VARIABLE}{note}") }));
+            let value = found
+                .map_err(|why| wrong(ADMIN_SECRET_VARIABLE, why))?
+                .remove(0)
+                .value;
+            return Ok(Some(Bearer {
+                value,
+                source: format!("{ADMIN_SECRET_VARIABLE}{note}"),
+            }));
         }
-        None if has_file => {
-            (SECRET_FILE_VARIABLE, options::path(&file).map_err(|why| wrong(SECRET_FILE_VARIABLE, why))?)
-        }
+        None if has_file => (
+            SECRET_FILE_VARIABLE,
+            options::path(&file).map_err(|why| wrong(SECRET_FILE_VARIABLE, why))?,
+        ),
         None => return Ok(None),
     };
     let content = lines::read(&path).map_err(|error| {
         let missing = path.try_exists().is_ok_and(|exists| !exists);
         let advice = missing.then_some("; it must be a copy of the server's --admin-secret-file");
-        let advice = about_quotes(path.as_os_str()).or(advice).unwrap_or_default();
+        let advice = about_quotes(path.as_os_str())
+            .or(advice)
+            .unwrap_or_default();
         wrong(called, format!("{} {error}{advice}", quoted(&path)))
     })?;
-    let value = secrets::parse(&content).and_then(fit_for_headers).map_err(|why| wrong(called, why))?.remove(0).value;
-    Ok(Some(Bearer { value, source: format!("the file {} ({called})", quoted(&path)) }))
+    let value = secrets::parse(&content)
+        .and_then(fit_for_headers)
+        .map_err(|why| wrong(called, why))?
+        .remove(0)
+        .value;
+    Ok(Some(Bearer {
+        value,
+        source: format!("the file {} ({called})", quoted(&path)),
+    }))
 }
 
 fn tls(options: &Options, address: &Address) -> Result<Tls, Error> {
@@ -164,13 +218,16 @@ fn tls(options: &Options, address: &Address) -> Result<Tls, Error> {
     };
     let (mut own, mut own_problem) = (None, None);
     if let (Some(cert_path), Some(key_path)) = (&options.tls_cert, &options.tls_key) {
-        let key = read("--tls-key", key_path, |content| pem::key(content).map(|_| content.to_vec()))?;
+        let key = read("--tls-key", key_path, |content| {
+            pem::key(content).map(|_| content.to_vec())
+        })?;
         let chain = read("--tls-cert", cert_path, pem::certificates)?;
         let (cert, key_name) = (quoted(cert_path), quoted(key_path));
-        own_problem =
-            missing_purpose(&chain, Role::Client).map(|why| format!("--tls-cert: {cert} {why}, so servers refuse it"));
+        own_problem = missing_purpose(&chain, Role::Client)
+            .map(|why| format!("--tls-cert: {cert} {why}, so servers refuse it"));
         // The reference notices these problems only once it has failed to connect, and so exits with this code.
-        let unusable = |why| Exit::NoAnswer.because(format!("no TLS connection to {address}: {why}"));
+        let unusable =
+            |why| Exit::NoAnswer.because(format!("no TLS connection to {address}: {why}"));
         own = Some(own_chain(chain, &key, "", &cert, &key_name).map_err(unusable)?);
     }
     let name = match (options.tls_name.as_deref(), address) {
@@ -179,31 +236,54 @@ fn tls(options: &Options, address: &Address) -> Result<Tls, Error> {
         (_, Address::Unix(_)) => "localhost",
     };
     let name = ServerName::try_from(name.to_owned()).map_err(|_| {
-        Exit::Usage.because(format!("--tls-name must be a host name or an IP address (got {})", quoted(name)))
+        Exit::Usage.because(format!(
+            "--tls-name must be a host name or an IP address (got {})",
+            quoted(name)
+        ))
     })?;
-    let config = caller_config(trusted, own).map_err(|error| Exit::Bug.because(error.to_string()))?;
-    Ok(Tls { config, name, own_problem })
+    let config =
+        caller_config(trusted, own).map_err(|error| Exit::Bug.because(error.to_string()))?;
+    Ok(Tls {
+        config,
+        name,
+        own_problem,
+    })
 }
 
 /// Read a PEM file. Each is read only once, because it may be a pipe.
 fn read<T>(flag: &str, path: &Path, parse: impl Fn(&[u8]) -> lines::Parsed<T>) -> Result<T, Error> {
-    let parsed = std::fs::read(path).map_err(|error| unreadable(path, &error)).and_then(|content| parse(&content));
+    let parsed = std::fs::read(path)
+        .map_err(|error| unreadable(path, &error))
+        .and_then(|content| parse(&content));
     parsed.map_err(|why| Exit::Usage.because(format!("{flag}: {} {why}", quoted(path))))
 }
 
 /// Return the certificates in the system's file, and in the places that OpenSSL's variables name.
 fn system_authorities() -> Result<Vec<Certificate>, Error> {
     let folders = std::env::var_os("SSL_CERT_DIR").unwrap_or_default();
-    let files = std::env::split_paths(&folders).flat_map(|folder| folder.read_dir()).flatten().flatten();
-    let parsed = files.filter_map(|entry| pem::certificates(&std::fs::read(entry.path()).ok()?).ok());
+    let files = std::env::split_paths(&folders)
+        .flat_map(|folder| folder.read_dir())
+        .flatten()
+        .flatten();
+    let parsed =
+        files.filter_map(|entry| pem::certificates(&std::fs::read(entry.path()).ok()?).ok());
     let mut trusted = Vec::from_iter(parsed.flatten());
-    let usual = || SYSTEM_AUTHORITIES.into_iter().map(PathBuf::from).find(|path| path.is_file());
-    if let Some(path) = std::env::var_os("SSL_CERT_FILE").filter(|it| !it.is_empty()).map(PathBuf::from).or_else(usual)
+    let usual = || {
+        SYSTEM_AUTHORITIES
+            .into_iter()
+            .map(PathBuf::from)
+            .find(|path| path.is_file())
+    };
+    if let Some(path) = std::env::var_os("SSL_CERT_FILE")
+        .filter(|it| !it.is_empty())
+        .map(PathBuf::from)
+        .or_else(usual)
     {
         trusted.extend(read("the system's authorities", &path, pem::certificates)?);
     }
     match trusted.is_empty() {
-        true => Err(Exit::Usage.because("this system has no file of trusted authorities; try: --tls-ca FILE")),
+        true => Err(Exit::Usage
+            .because("this system has no file of trusted authorities; try: --tls-ca FILE")),
         false => Ok(trusted),
     }
 }

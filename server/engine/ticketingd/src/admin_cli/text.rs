@@ -17,7 +17,9 @@ pub fn unescape(mut text: &[u8]) -> Vec<u8> {
     let (mut key, digit) = (Vec::new(), |byte: u8| char::from(byte).to_digit(16));
     while let [first, rest @ ..] = text {
         let escaped = match *text {
-            [b'\\', b'x', high, low, ..] => digit(high).zip(digit(low)).map(|(high, low)| (high << 4 | low) as u8),
+            [b'\\', b'x', high, low, ..] => digit(high)
+                .zip(digit(low))
+                .map(|(high, low)| (high << 4 | low) as u8),
             _ => None,
         };
         key.push(escaped.unwrap_or(*first));
@@ -29,7 +31,11 @@ pub fn unescape(mut text: &[u8]) -> Vec<u8> {
 /// Return a word of the user's in quotes, for an error message.
 pub fn quoted(word: impl AsRef<OsStr>) -> String {
     let text = defused(word.as_ref().as_encoded_bytes());
-    let quote = if text.contains('\'') && !text.contains('"') { '"' } else { '\'' };
+    let quote = if text.contains('\'') && !text.contains('"') {
+        '"'
+    } else {
+        '\''
+    };
     format!("{quote}{text}{quote}")
 }
 
@@ -39,7 +45,13 @@ pub fn shell_word(path: &Path) -> String {
     for letter in for_shell(&std::path::absolute(path).unwrap_or_else(|_| path.into())).chars() {
         // A command substitution would drop a newline, so that one stays as it is.
         if letter != '\n' && (is_hidden(letter) || is_invisible(letter)) {
-            let octal = crate::joined(letter.to_string().bytes().map(|byte| format!("\\{byte:03o}")), "");
+            let octal = crate::joined(
+                letter
+                    .to_string()
+                    .bytes()
+                    .map(|byte| format!("\\{byte:03o}")),
+                "",
+            );
             _ = write!(word, "'\"$(printf '{octal}')\"'");
         } else {
             word.push(letter);
@@ -51,7 +63,10 @@ pub fn shell_word(path: &Path) -> String {
 /// Return another program's text in a form that is short and safe to print.
 pub fn one_line(text: &str) -> String {
     let shown = defused(text.trim().replace('\n', " ").as_bytes());
-    shown.char_indices().nth(DETAILS_CHARS_MAX).map_or(shown.clone(), |(end, _)| format!("{}…", &shown[..end]))
+    shown
+        .char_indices()
+        .nth(DETAILS_CHARS_MAX)
+        .map_or(shown.clone(), |(end, _)| format!("{}…", &shown[..end]))
 }
 
 /// Whether this is a format character (Unicode's category Cf), or another space than the usual one.
@@ -74,7 +89,13 @@ pub fn label(label: &str) -> String {
             '\u{200c}' | '\u{200d}' => !(is_foreign(at.wrapping_sub(1)) && is_foreign(at + 1)),
             _ => is_invisible(letter),
         };
-        Some(letter.to_string()).map(|it| if is_deceptive { json_word(it.as_bytes()) } else { it })
+        Some(letter.to_string()).map(|it| {
+            if is_deceptive {
+                json_word(it.as_bytes())
+            } else {
+                it
+            }
+        })
     });
     or_dash(shown.flatten().collect())
 }
@@ -105,9 +126,21 @@ pub fn counted(count: usize, noun: &str) -> String {
 
 /// Format a table with aligned columns. All rows have the same length.
 pub fn align(rows: &[Vec<String>]) -> String {
-    let width = |cell: &String| cell.chars().map(|letter| letter.width().unwrap_or(0)).sum::<usize>();
-    let widest = |column| rows.iter().map(|row: &Vec<String>| width(&row[column])).max().unwrap_or(0);
-    let (widths, mut table) = (Vec::from_iter((0..rows[0].len() - 1).map(widest)), String::new());
+    let width = |cell: &String| {
+        cell.chars()
+            .map(|letter| letter.width().unwrap_or(0))
+            .sum::<usize>()
+    };
+    let widest = |column| {
+        rows.iter()
+            .map(|row: &Vec<String>| width(&row[column]))
+            .max()
+            .unwrap_or(0)
+    };
+    let (widths, mut table) = (
+        Vec::from_iter((0..rows[0].len() - 1).map(widest)),
+        String::new(),
+    );
     for row in rows {
         for (cell, room) in row.iter().zip(&widths) {
             _ = write!(table, "{cell}{:1$}", "", room - width(cell) + 2);
@@ -121,12 +154,16 @@ pub fn align(rows: &[Vec<String>]) -> String {
 
 /// Lay an object out like Python's `json.dumps(indent=2)`, with only ASCII.
 pub fn indented(object: &Object) -> String {
-    let (mut out, mut depth, mut is_text, mut letters) = (String::new(), 0, false, object.chars().peekable());
+    let (mut out, mut depth, mut is_text, mut letters) =
+        (String::new(), 0, false, object.chars().peekable());
     let new_line = |out: &mut String, depth: usize| _ = write!(out, "\n{:1$}", "", 2 * depth);
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => out.extend([letter].into_iter().chain(letters.next())),
-            '\x7f'.. => letter.encode_utf16(&mut [0; 2]).iter().for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
+            '\x7f'.. => letter
+                .encode_utf16(&mut [0; 2])
+                .iter()
+                .for_each(|unit| _ = write!(out, "\\u{unit:04x}")),
             '{' | '[' | ',' if !is_text => {
                 out.push(letter);
                 if let Some(end) = letters.next_if(|next| "}]".contains(*next)) {

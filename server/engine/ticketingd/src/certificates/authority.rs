@@ -15,8 +15,8 @@ use rustls::pki_types::DnsName;
 use crate::driver::os::system;
 use crate::settings::permissions::unreadable;
 use crate::settings::tls::certificate::{
-    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE, PURPOSES, SERVER_AUTH,
-    SUBJECT_KEY_ID,
+    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE,
+    PURPOSES, SERVER_AUTH, SUBJECT_KEY_ID,
 };
 use crate::settings::tls::pem;
 
@@ -40,10 +40,14 @@ impl Host {
         match text.parse() {
             Ok(IpAddr::V4(address)) => Ok(Host(implicit(7, &address.octets()))),
             Ok(IpAddr::V6(address)) => Ok(Host(implicit(7, &address.octets()))),
-            _ if DnsName::try_from(text.strip_prefix("*.").unwrap_or(text)).is_ok() && !text.ends_with('.') => {
+            _ if DnsName::try_from(text.strip_prefix("*.").unwrap_or(text)).is_ok()
+                && !text.ends_with('.') =>
+            {
                 Ok(Host(implicit(2, text.as_bytes())))
             }
-            _ => Err(format!("--host must be a host name or an IP address, without a port (got {text:?})")),
+            _ => Err(format!(
+                "--host must be a host name or an IP address, without a port (got {text:?})"
+            )),
         }
     }
 }
@@ -67,28 +71,58 @@ impl Authority {
     pub fn new(name: &str) -> (Self, Credential) {
         let (key, key_text) = new_key();
         let end = SystemTime::now() + DAY * AUTHORITY_DAYS;
-        let authority = Authority { name: common_name(name), key_id: Some(key_id(&key)), key, end };
+        let authority = Authority {
+            name: common_name(name),
+            key_id: Some(key_id(&key)),
+            key,
+            end,
+        };
         let extensions = vec![
-            extension(BASIC_CONSTRAINTS, true, sequence(&[encoded(true), encoded(0u8)])),
-            extension(KEY_USAGE, true, element(Tag::BitString, &CERTIFICATE_AND_CRL_SIGNING)),
+            extension(
+                BASIC_CONSTRAINTS,
+                true,
+                sequence(&[encoded(true), encoded(0u8)]),
+            ),
+            extension(
+                KEY_USAGE,
+                true,
+                element(Tag::BitString, &CERTIFICATE_AND_CRL_SIGNING),
+            ),
         ];
         let certificate = authority.sign(name, &authority.key, end, extensions);
-        (authority, Credential { certificate, key: key_text, end })
+        (
+            authority,
+            Credential {
+                certificate,
+                key: key_text,
+                end,
+            },
+        )
     }
 
     pub fn load(certificate_path: &Path, key_path: &Path) -> Result<Self, String> {
-        let read = |path| std::fs::read(path).map_err(|error| format!("{path:?} {}", unreadable(path, &error)));
-        let own = pem::certificates(&read(certificate_path)?).map_err(|why| format!("{certificate_path:?} {why}"))?;
+        let read = |path| {
+            std::fs::read(path).map_err(|error| format!("{path:?} {}", unreadable(path, &error)))
+        };
+        let own = pem::certificates(&read(certificate_path)?)
+            .map_err(|why| format!("{certificate_path:?} {why}"))?;
         let key = pem::key(&read(key_path)?).map_err(|why| format!("{key_path:?} {why}"))?;
         let key = EcdsaKeyPair::from_pkcs8(&SIGNING, key.secret_der(), &SystemRandom::new()).map_err(|_| {
             format!("{key_path:?} must be a P-256 key in PKCS #8; for other keys, use ticketing-server certificates")
         })?;
         if own[0].key != key.public_key().as_ref() {
-            return Err(format!("{key_path:?} does not belong to {certificate_path:?}"));
+            return Err(format!(
+                "{key_path:?} does not belong to {certificate_path:?}"
+            ));
         }
         let key_id = own[0].extension(SUBJECT_KEY_ID).map(Vec::from);
         let end = UNIX_EPOCH + Duration::from_secs(own[0].not_after);
-        Ok(Authority { name: element(Tag::Sequence, &own[0].subject.der), key, key_id, end })
+        Ok(Authority {
+            name: element(Tag::Sequence, &own[0].subject.der),
+            key,
+            key_id,
+            end,
+        })
     }
 
     /// Create a key and a certificate: for a server if there are hosts, and otherwise for a client.
@@ -105,14 +139,31 @@ impl Authority {
             extensions.push(extension(ALTERNATIVE_NAMES, false, sequence(&names)));
         }
         extensions.push(extension(PURPOSES, false, sequence(&purposes)));
-        extensions
-            .extend(self.key_id.iter().map(|id| extension(AUTHORITY_KEY_ID, false, sequence(&[implicit(0, id)]))));
+        extensions.extend(
+            self.key_id
+                .iter()
+                .map(|id| extension(AUTHORITY_KEY_ID, false, sequence(&[implicit(0, id)]))),
+        );
         let end = SystemTime::now() + DAY * CERTIFICATE_DAYS;
-        Credential { certificate: self.sign(name, &key, end, extensions), key: key_text, end }
+        Credential {
+            certificate: self.sign(name, &key, end, extensions),
+            key: key_text,
+            end,
+        }
     }
 
-    fn sign(&self, name: &str, key: &EcdsaKeyPair, end: SystemTime, mut extensions: Vec<Der>) -> String {
-        extensions.push(extension(SUBJECT_KEY_ID, false, element(Tag::OctetString, &key_id(key))));
+    fn sign(
+        &self,
+        name: &str,
+        key: &EcdsaKeyPair,
+        end: SystemTime,
+        mut extensions: Vec<Der>,
+    ) -> String {
+        extensions.push(extension(
+            SUBJECT_KEY_ID,
+            false,
+            element(Tag::OctetString, &key_id(key)),
+        ));
         let algorithm = sequence(&[oid(ECDSA_WITH_SHA256)]);
         let signed = sequence(&[
             explicit(0, &encoded(2u8)), // X.509 version 3
@@ -122,18 +173,29 @@ impl Authority {
             // Machines whose clocks lag must accept the certificate too.
             sequence(&[time(SystemTime::now() - DAY), time(end)]),
             common_name(name),
-            sequence(&[sequence(&[oid(EC_PUBLIC_KEY), oid(P256)]), bits(key.public_key().as_ref())]),
+            sequence(&[
+                sequence(&[oid(EC_PUBLIC_KEY), oid(P256)]),
+                bits(key.public_key().as_ref()),
+            ]),
             explicit(3, &sequence(&extensions)),
         ]);
-        let signature = self.key.sign(&SystemRandom::new(), &signed).expect("the system has no random numbers");
-        pem_text("CERTIFICATE", &sequence(&[signed, algorithm, bits(signature.as_ref())]))
+        let signature = self
+            .key
+            .sign(&SystemRandom::new(), &signed)
+            .expect("the system has no random numbers");
+        pem_text(
+            "CERTIFICATE",
+            &sequence(&[signed, algorithm, bits(signature.as_ref())]),
+        )
     }
 }
 
 fn new_key() -> (EcdsaKeyPair, String) {
     let random = SystemRandom::new();
-    let document = EcdsaKeyPair::generate_pkcs8(&SIGNING, &random).expect("the system has no random numbers");
-    let key = EcdsaKeyPair::from_pkcs8(&SIGNING, document.as_ref(), &random).expect("a key that ring has made");
+    let document =
+        EcdsaKeyPair::generate_pkcs8(&SIGNING, &random).expect("the system has no random numbers");
+    let key = EcdsaKeyPair::from_pkcs8(&SIGNING, document.as_ref(), &random)
+        .expect("a key that ring has made");
     (key, pem_text("PRIVATE KEY", document.as_ref()))
 }
 
@@ -147,17 +209,29 @@ fn pem_text(label: &str, der: &[u8]) -> String {
 }
 
 fn common_name(name: &str) -> Der {
-    sequence(&[element(Tag::Set, &sequence(&[oid(COMMON_NAME), element(Tag::Utf8String, name.as_bytes())]))])
+    sequence(&[element(
+        Tag::Set,
+        &sequence(&[oid(COMMON_NAME), element(Tag::Utf8String, name.as_bytes())]),
+    )])
 }
 
 fn extension(id: &str, is_critical: bool, value: Der) -> Der {
-    sequence(&[oid(id), if is_critical { encoded(true) } else { Der::new() }, element(Tag::OctetString, &value)])
+    sequence(&[
+        oid(id),
+        if is_critical {
+            encoded(true)
+        } else {
+            Der::new()
+        },
+        element(Tag::OctetString, &value),
+    ])
 }
 
 /// Dates from 2050 on need the form with four digits for the year.
 fn time(time: SystemTime) -> Der {
     let date = DateTime::from_system_time(time).expect("the clock shows a year from 1970 to 9999");
-    UtcTime::from_date_time(date).map_or_else(|_| encoded(GeneralizedTime::from_date_time(date)), encoded)
+    UtcTime::from_date_time(date)
+        .map_or_else(|_| encoded(GeneralizedTime::from_date_time(date)), encoded)
 }
 
 fn oid(dotted: &str) -> Der {
@@ -173,11 +247,23 @@ fn sequence(elements: &[Der]) -> Der {
 }
 
 fn explicit(number: u32, content: &[u8]) -> Der {
-    element(Tag::ContextSpecific { constructed: true, number: TagNumber(number) }, content)
+    element(
+        Tag::ContextSpecific {
+            constructed: true,
+            number: TagNumber(number),
+        },
+        content,
+    )
 }
 
 fn implicit(number: u32, content: &[u8]) -> Der {
-    element(Tag::ContextSpecific { constructed: false, number: TagNumber(number) }, content)
+    element(
+        Tag::ContextSpecific {
+            constructed: false,
+            number: TagNumber(number),
+        },
+        content,
+    )
 }
 
 fn element(tag: Tag, content: &[u8]) -> Der {

@@ -29,7 +29,13 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
     while let Some(word) = words.next()? {
         match word {
             Arg::Long("help") | Arg::Short('h') => return Ok(USAGE.into()),
-            Arg::Long("host") => names.extend(words.value()?.string()?.split(',').map(|it| trimmed(it).to_owned())),
+            Arg::Long("host") => names.extend(
+                words
+                    .value()?
+                    .string()?
+                    .split(',')
+                    .map(|it| trimmed(it).to_owned()),
+            ),
             Arg::Long("renew") => renews = true,
             Arg::Value(word) if folder.is_none() => folder = Some(PathBuf::from(word)),
             _ => return Err(word.unexpected().into()),
@@ -39,11 +45,18 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
         let text = "certificates needs a directory and --host\n  try: ticketingd certificates certs --host localhost";
         return Err(Failure::Settings(text.into()));
     };
-    let hosts = names.iter().map(|name| Host::parse(name)).collect::<Result<Vec<_>, _>>().map_err(Failure::Settings)?;
-    check_expanded(&folder.to_string_lossy()).and_then(|()| check_files(&folder, renews)).map_err(Failure::Settings)?;
+    let hosts = names
+        .iter()
+        .map(|name| Host::parse(name))
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(Failure::Settings)?;
+    check_expanded(&folder.to_string_lossy())
+        .and_then(|()| check_files(&folder, renews))
+        .map_err(Failure::Settings)?;
     let mut made = Vec::new();
     let authority = if renews {
-        Authority::load(&folder.join("ca.pem"), &folder.join("ca.key")).map_err(Failure::Settings)?
+        Authority::load(&folder.join("ca.pem"), &folder.join("ca.key"))
+            .map_err(Failure::Settings)?
     } else {
         let (authority, own) = Authority::new("Ticketing ca");
         made.push(("ca", own));
@@ -56,7 +69,11 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
     save(&folder, &made).map_err(Failure::Settings)?;
     let date = &humantime::format_rfc3339_seconds(end).to_string()[.."YYYY-MM-DD".len()];
     if end == authority.end {
-        let verb = if end < SystemTime::now() { "expired" } else { "expires" };
+        let verb = if end < SystemTime::now() {
+            "expired"
+        } else {
+            "expires"
+        };
         _ = writeln!(
             io::stderr(),
             "ticketingd: warning: the authority in ca.pem {verb} on {date}, and its certificates don't work after \
@@ -79,10 +96,18 @@ They are valid until {date}; --renew makes new ones.
 fn check_files(folder: &Path, renews: bool) -> Result<(), String> {
     let exists = |name: &&str| folder.join(name).exists();
     let missing = Vec::from_iter(AUTHORITY_FILES.into_iter().filter(|name| !exists(name)));
-    let present = Vec::from_iter(AUTHORITY_FILES.into_iter().chain(ISSUED_FILES).filter(exists));
+    let present = Vec::from_iter(
+        AUTHORITY_FILES
+            .into_iter()
+            .chain(ISSUED_FILES)
+            .filter(exists),
+    );
     let folder = folder.display();
     if renews && !missing.is_empty() {
-        Err(format!("--renew needs an authority, but there is no {} in {folder}", missing.join(" and no ")))
+        Err(format!(
+            "--renew needs an authority, but there is no {} in {folder}",
+            missing.join(" and no ")
+        ))
     } else if !renews && !present.is_empty() {
         Err(format!(
             "{folder} already contains {}\n  try: another directory, or --renew, which keeps the authority and \
@@ -96,19 +121,34 @@ fn check_files(folder: &Path, renews: bool) -> Result<(), String> {
 
 /// Write all new files before replacing an old one, so that a full disk leaves no key without its certificate.
 fn save(folder: &Path, credentials: &[(&str, Credential)]) -> Result<(), String> {
-    let failed = |path: &Path, error: io::Error| format!("{} can't be written: {error}", path.display());
+    let failed =
+        |path: &Path, error: io::Error| format!("{} can't be written: {error}", path.display());
     fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
-    let files = credentials.iter().flat_map(|(stem, it)| [(stem, "pem", &it.certificate), (stem, "key", &it.key)]);
+    let files = credentials
+        .iter()
+        .flat_map(|(stem, it)| [(stem, "pem", &it.certificate), (stem, "key", &it.key)]);
     let files = Vec::from_iter(files.map(|(stem, kind, text)| {
         let draft = format!(".making-{}-{stem}.{kind}", std::process::id());
-        (folder.join(draft), folder.join(format!("{stem}.{kind}")), text)
+        (
+            folder.join(draft),
+            folder.join(format!("{stem}.{kind}")),
+            text,
+        )
     }));
     let written = files.iter().try_for_each(|(draft, path, text)| {
-        create(draft, path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| failed(path, error))
+        create(draft, path)
+            .and_then(|mut file| file.write_all(text.as_bytes()))
+            .map_err(|error| failed(path, error))
     });
-    let replace = |(draft, path, _): &(PathBuf, PathBuf, _)| fs::rename(draft, path).map_err(|it| failed(path, it));
+    let replace = |(draft, path, _): &(PathBuf, PathBuf, _)| {
+        fs::rename(draft, path).map_err(|it| failed(path, it))
+    };
     let result = written.and_then(|()| files.iter().try_for_each(replace));
-    result.inspect_err(|_| files.iter().for_each(|(draft, ..)| _ = fs::remove_file(draft)))
+    result.inspect_err(|_| {
+        files
+            .iter()
+            .for_each(|(draft, ..)| _ = fs::remove_file(draft))
+    })
 }
 
 /// Create a file with the owner and mode of the one that it will replace, so that the server can still read it.
@@ -116,7 +156,11 @@ fn save(folder: &Path, credentials: &[(&str, Credential)]) -> Result<(), String>
 fn create(draft: &Path, replaced: &Path) -> io::Result<File> {
     use std::os::unix::fs::{fchown, MetadataExt, OpenOptionsExt, PermissionsExt};
 
-    let file = File::options().write(true).create_new(true).mode(0o600).open(draft)?;
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(draft)?;
     if let Ok(old) = replaced.metadata() {
         fchown(&file, Some(old.uid()), Some(old.gid()))
             .map_err(|_| io::Error::other("only root can keep its owner and group"))?;

@@ -21,29 +21,59 @@ pub struct Action {
 
 impl Action {
     /// `caller` identifies the user in the log. `method` is `ForceRelease`, `TransferLead` or `Drain`.
-    pub fn parse(method: Method, query: &str, caller: String, core: &impl Backend) -> Result<Self, Refusal> {
-        let (given, invalid) = (Parameters(query), |text: String| Code::InvalidArgument.because(text));
+    pub fn parse(
+        method: Method,
+        query: &str,
+        caller: String,
+        core: &impl Backend,
+    ) -> Result<Self, Refusal> {
+        let (given, invalid) = (Parameters(query), |text: String| {
+            Code::InvalidArgument.because(text)
+        });
         let reason = given.text("reason").trim().to_owned();
         if !(1..=REASON_CHARS_MAX).contains(&reason.chars().count()) {
-            return Err(invalid(format!("Give a reason of 1 to {REASON_CHARS_MAX} characters.")));
+            return Err(invalid(format!(
+                "Give a reason of 1 to {REASON_CHARS_MAX} characters."
+            )));
         }
         let (body, success) = match method {
             Method::ForceRelease => {
                 let Some(token) = given.number::<i128>("token").map_err(invalid)? else {
-                    return Err(invalid("Give the ticket's token, because a key can have several holders.".into()));
+                    return Err(invalid(
+                        "Give the ticket's token, because a key can have several holders.".into(),
+                    ));
                 };
                 let key = unescaped(&given.text("key"));
-                let token = token.try_into().map_err(|_| no_such_ticket(core.view().table(), &key, token))?;
+                let token = token
+                    .try_into()
+                    .map_err(|_| no_such_ticket(core.view().table(), &key, token))?;
                 let success = format!("The ticket for {} has ended.", readable(&key));
-                (ForceReleaseRequest { key, token, reason }.encode_to_vec(), success)
+                (
+                    ForceReleaseRequest { key, token, reason }.encode_to_vec(),
+                    success,
+                )
             }
             Method::TransferLead => {
                 let slot = given.number("slot").map_err(invalid)?;
-                (TransferLeadRequest { slot, reason }.encode_to_vec(), "Another node is taking over.".into())
+                (
+                    TransferLeadRequest { slot, reason }.encode_to_vec(),
+                    "Another node is taking over.".into(),
+                )
             }
-            _ => (DrainRequest { reason }.encode_to_vec(), "The server is shutting down.".into()),
+            _ => (
+                DrainRequest { reason }.encode_to_vec(),
+                "The server is shutting down.".into(),
+            ),
         };
-        Ok(Action { call: Call::new(Request { method, is_stream: false, caller, body }), success })
+        Ok(Action {
+            call: Call::new(Request {
+                method,
+                is_stream: false,
+                caller,
+                body,
+            }),
+            success,
+        })
     }
 
     /// Return when the next step is due, or None after a success.

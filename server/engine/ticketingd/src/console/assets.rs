@@ -34,6 +34,8 @@ static ASSETS: &[Asset] = assets! {
 pub fn at(path: &str) -> Option<&'static Asset> {
     match path {
         "/" => ASSETS.first(),
-        _ => ASSETS[1..].iter().find(|asset| path.strip_prefix("/console/") == Some(asset.name)),
+        _ => ASSETS[1..]
+            .iter()
+            .find(|asset| path.strip_prefix("/console/") == Some(asset.name)),
     }
 }

@@ -19,7 +19,10 @@ pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
         return ("warning", "This server is shutting down.".into());
     }
     if let Some(reason) = host.core.not_ready(host.now) {
-        return ("bad", format!("This server doesn't serve clients: {reason}."));
+        return (
+            "bad",
+            format!("This server doesn't serve clients: {reason}."),
+        );
     }
     if pause.left_ns > 0 {
         return ("bad", pause_text(&pause));
@@ -30,30 +33,51 @@ pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
     };
     if let Some(took_ns) = node.and_then(|node| node.slow_sync_ns) {
         level = "warning";
-        text += &format!(" This server's disk is slow: a write took {:.1} s.", took_ns as f64 / 1e9);
+        text += &format!(
+            " This server's disk is slow: a write took {:.1} s.",
+            took_ns as f64 / 1e9
+        );
     }
     if host.loop_lag_ns > LAG_MAX_NS {
         level = "warning";
-        text += &format!(" This server was up to {:.1} s late: it lacks CPU.", host.loop_lag_ns as f64 / 1e9);
+        text += &format!(
+            " This server was up to {:.1} s late: it lacks CPU.",
+            host.loop_lag_ns as f64 / 1e9
+        );
     }
     (level, text)
 }
 
 fn cluster(status: &ClusterStatus) -> (&'static str, String) {
-    let Some(leader) = status.leader_slot else { return ("bad", "No leader is known, so no client is served.".into()) };
+    let Some(leader) = status.leader_slot else {
+        return ("bad", "No leader is known, so no client is served.".into());
+    };
     let members = || status.members.iter();
-    let up = members().filter(|it| it.is_up && it.kind == Kind::Voter).count();
+    let up = members()
+        .filter(|it| it.is_up && it.kind == Kind::Voter)
+        .count();
     let slots = BTreeSet::from_iter(members().map(|it| it.slot)).len();
     let (level, text) = if up == slots {
-        ("good", format!("All {up} nodes are up, and node {leader} leads."))
+        (
+            "good",
+            format!("All {up} nodes are up, and node {leader} leads."),
+        )
     } else {
         let down = match &Vec::from_iter(members().filter(|it| !it.is_up).map(|it| it.slot))[..] {
             [slot] => format!("Node {slot} isn't"),
             slots => format!("Nodes {} aren't", joined(slots, " and ")),
         };
-        ("warning", format!("{up} of {slots} nodes are up, and node {leader} leads. {down} connected."))
+        (
+            "warning",
+            format!("{up} of {slots} nodes are up, and node {leader} leads. {down} connected."),
+        )
     };
-    match joined(members().filter(|it| it.blocks_upgrade).map(|it| format!("node {}", it.slot)), " and ") {
+    match joined(
+        members()
+            .filter(|it| it.blocks_upgrade)
+            .map(|it| format!("node {}", it.slot)),
+        " and ",
+    ) {
         old if old.is_empty() => (level, text),
         old => ("warning", format!("{text} The upgrade waits for {old}.")),
     }

@@ -50,14 +50,25 @@ impl History {
 
     /// Return one list per series, oldest first. A value is null if nobody waited, or if the counters were reset.
     pub fn json(&self) -> &Object {
-        let series = |value: &dyn Fn(usize) -> Option<f64>| Vec::from_iter((1..self.samples.len()).map(value));
+        let series = |value: &dyn Fn(usize) -> Option<f64>| {
+            Vec::from_iter((1..self.samples.len()).map(value))
+        };
         self.json.get_or_init(|| {
             Object::new()
                 .with("interval_s", INTERVAL_NS / SECOND)
-                .with("requests_per_s", series(&|at| self.rate(at, |it| it.requests)))
+                .with(
+                    "requests_per_s",
+                    series(&|at| self.rate(at, |it| it.requests)),
+                )
                 .with("grants_per_s", series(&|at| self.rate(at, |it| it.grants)))
-                .with("tickets", series(&|at| Some(self.samples[at].tickets as f64)))
-                .with("waiters", series(&|at| Some(self.samples[at].waiters as f64)))
+                .with(
+                    "tickets",
+                    series(&|at| Some(self.samples[at].tickets as f64)),
+                )
+                .with(
+                    "waiters",
+                    series(&|at| Some(self.samples[at].waiters as f64)),
+                )
                 .with("wait_p50_s", series(&|at| self.wait(at, 0.5)))
                 .with("wait_p99_s", series(&|at| self.wait(at, 0.99)))
         })
@@ -70,8 +81,13 @@ impl History {
     }
 
     fn wait(&self, at: usize, share: f64) -> Option<f64> {
-        let pairs = self.samples[at].waits.iter().zip(self.samples[at.saturating_sub(WAIT_SAMPLES)].waits);
-        let counts: Option<Vec<_>> = pairs.map(|(after, before)| after.checked_sub(before)).collect();
+        let pairs = self.samples[at]
+            .waits
+            .iter()
+            .zip(self.samples[at.saturating_sub(WAIT_SAMPLES)].waits);
+        let counts: Option<Vec<_>> = pairs
+            .map(|(after, before)| after.checked_sub(before))
+            .collect();
         quantile(&BOUNDS_NS, &counts?, share)
     }
 }
@@ -80,9 +96,15 @@ impl History {
 pub fn quantile(bounds_ns: &[u64], counts: &[u64], share: f64) -> Option<f64> {
     let wanted = share * Some(counts.iter().sum::<u64>()).filter(|&total| total > 0)? as f64;
     let (mut below, mut lower_ns) = (0.0, 0.0);
-    for (bound_ns, count) in bounds_ns.iter().zip(counts).map(|(&bound, &count)| (bound as f64, count as f64)) {
+    for (bound_ns, count) in bounds_ns
+        .iter()
+        .zip(counts)
+        .map(|(&bound, &count)| (bound as f64, count as f64))
+    {
         if count > 0.0 && below + count >= wanted {
-            return Some(((lower_ns + (bound_ns - lower_ns) * (wanted - below) / count) / 1e3).round() / 1e6);
+            return Some(
+                ((lower_ns + (bound_ns - lower_ns) * (wanted - below) / count) / 1e3).round() / 1e6,
+            );
         }
         (below, lower_ns) = (below + count, bound_ns);
     }
@@ -97,17 +119,28 @@ mod tests {
 
     #[test]
     fn rates_and_waits_come_from_the_differences_and_a_reset_leaves_a_gap() {
-        let (mut history, mut totals, table) = (History::default(), Totals::default(), Table::new(0, Limits([0; 9])));
+        let (mut history, mut totals, table) = (
+            History::default(),
+            Totals::default(),
+            Table::new(0, Limits([0; 9])),
+        );
         for (at, (requests, slow_waits)) in (0..).zip([(100, 5), (151, 5), (151, 15), (1, 1)]) {
             (totals.results[0][0], totals.waits[0].counts[10]) = (requests, slow_waits);
             history.add(&table, &totals, at * INTERVAL_NS);
             assert!(history.json().contains("\"tickets\": []") == (at == 0));
         }
-        for series in ["\"requests_per_s\": [10.2, 0, null]", "p50_s\": [null, 1.75, null]", "[null, 2.485, null]"] {
+        for series in [
+            "\"requests_per_s\": [10.2, 0, null]",
+            "p50_s\": [null, 1.75, null]",
+            "[null, 2.485, null]",
+        ] {
             assert!(history.json().contains(series), "{}", &**history.json());
         }
         (4..1000).for_each(|at| history.add(&table, &totals, at * INTERVAL_NS));
-        assert_eq!((history.samples.len() as u64 - 1) * INTERVAL_NS, 15 * 60 * SECOND);
+        assert_eq!(
+            (history.samples.len() as u64 - 1) * INTERVAL_NS,
+            15 * 60 * SECOND
+        );
     }
 
     #[test]

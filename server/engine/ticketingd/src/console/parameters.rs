@@ -7,7 +7,10 @@ pub struct Parameters<'a>(pub &'a str);
 impl Parameters<'_> {
     /// Return a parameter's last value, or nothing.
     pub fn text(&self, name: &str) -> String {
-        let value = self.0.rsplit('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+        let value = self
+            .0
+            .rsplit('&')
+            .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
         String::from_utf8_lossy(&decoded(&value.unwrap_or_default().replace('+', " "), "%")).into()
     }
 
@@ -15,7 +18,9 @@ impl Parameters<'_> {
     pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         let text = self.text(name);
         let number = (!text.is_empty()).then(|| text.trim().parse());
-        number.transpose().map_err(|_| format!("{name} must be a whole number within range (got {text:?})"))
+        number
+            .transpose()
+            .map_err(|_| format!("{name} must be a whole number within range (got {text:?})"))
     }
 }
 
@@ -33,8 +38,12 @@ fn decoded(text: &str, mark: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
     while let Some(plain) = rest.split_first() {
-        let marked = rest.strip_prefix(mark.as_bytes()).and_then(<[u8]>::split_first_chunk);
-        let escaped = marked.and_then(|(&[high, low], after)| Some(((digit(high)? * 16 + digit(low)?) as u8, after)));
+        let marked = rest
+            .strip_prefix(mark.as_bytes())
+            .and_then(<[u8]>::split_first_chunk);
+        let escaped = marked.and_then(|(&[high, low], after)| {
+            Some(((digit(high)? * 16 + digit(low)?) as u8, after))
+        });
         let (byte, after) = escaped.unwrap_or((*plain.0, plain.1));
         bytes.push(byte);
         rest = after;

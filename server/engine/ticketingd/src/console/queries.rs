@@ -30,15 +30,27 @@ pub enum View {
 #[derive(Clone, PartialEq)]
 pub enum Query {
     Overview,
-    Keys { text: Vec<u8>, client: String, after: Option<Ranked> },
-    Key { key: Vec<u8>, after: u64, holders_after: u64 },
+    Keys {
+        text: Vec<u8>,
+        client: String,
+        after: Option<Ranked>,
+    },
+    Key {
+        key: Vec<u8>,
+        after: u64,
+        holders_after: u64,
+    },
 }
 
 impl Query {
     /// An error says which parameter is wrong.
     pub fn parse(view: View, query: &str) -> Result<Self, String> {
         let given = Parameters(query);
-        let cursor = |name| given.number(name).map(|it: Option<i128>| it.unwrap_or(0).clamp(0, u64::MAX.into()) as u64);
+        let cursor = |name| {
+            given
+                .number(name)
+                .map(|it: Option<i128>| it.unwrap_or(0).clamp(0, u64::MAX.into()) as u64)
+        };
         Ok(match view {
             View::Overview => Query::Overview,
             View::Keys => Query::Keys {
@@ -49,18 +61,29 @@ impl Query {
             View::Key => {
                 let key = unescaped(&given.text("key"));
                 if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-                    return Err(format!("a key has 1 to {KEY_BYTES_MAX} bytes (got {})", key.len()));
+                    return Err(format!(
+                        "a key has 1 to {KEY_BYTES_MAX} bytes (got {})",
+                        key.len()
+                    ));
                 }
-                Query::Key { key, after: cursor("after")?, holders_after: cursor("holders_after")? }
+                Query::Key {
+                    key,
+                    after: cursor("after")?,
+                    holders_after: cursor("holders_after")?,
+                }
             }
         })
     }
 }
 
 fn rank(after: &str) -> Result<Option<Ranked>, String> {
-    let parsed = |(waiters, key): (&str, _)| Some((waiters.parse::<i64>().ok()?.checked_neg()?, from_hex(key)?));
+    let parsed = |(waiters, key): (&str, _)| {
+        Some((waiters.parse::<i64>().ok()?.checked_neg()?, from_hex(key)?))
+    };
     match after.split_once(':').and_then(parsed) {
-        None if !after.is_empty() => Err(format!("after must come from the previous page of keys (got {after:?})")),
+        None if !after.is_empty() => Err(format!(
+            "after must come from the previous page of keys (got {after:?})"
+        )),
         found => Ok(found),
     }
 }
@@ -87,87 +110,175 @@ pub enum Running {
 impl Running {
     pub fn new(query: Query, core: &impl Backend) -> Self {
         match query {
-            Query::Overview => Running::Overview { cursor: 0, longest_queue: 0 },
-            Query::Keys { text, client, after } => {
-                Running::Keys { cursor: (!client.is_empty()).then_some(0), client, search: Search::new(text, after) }
-            }
-            Query::Key { key, after, holders_after } => {
+            Query::Overview => Running::Overview {
+                cursor: 0,
+                longest_queue: 0,
+            },
+            Query::Keys {
+                text,
+                client,
+                after,
+            } => Running::Keys {
+                cursor: (!client.is_empty()).then_some(0),
+                client,
+                search: Search::new(text, after),
+            },
+            Query::Key {
+                key,
+                after,
+                holders_after,
+            } => {
                 let newest = core.view().table().next_join.saturating_sub(1);
-                Running::Key { waiters: Walk::new(key.clone(), after, newest, WAITERS_PER_PAGE), key, holders_after }
+                Running::Key {
+                    waiters: Walk::new(key.clone(), after, newest, WAITERS_PER_PAGE),
+                    key,
+                    holders_after,
+                }
             }
         }
     }
 
     /// Do a bounded amount of work, and return the answer once it is complete.
-    pub fn step(&mut self, host: &Host<impl Backend>, history: &History, actions_off: &str) -> Option<Object> {
+    pub fn step(
+        &mut self,
+        host: &Host<impl Backend>,
+        history: &History,
+        actions_off: &str,
+    ) -> Option<Object> {
         let (core, table) = (&*host.core, host.core.view().table());
         match self {
-            Running::Overview { cursor, longest_queue } => {
-                let next = scan(&table.queues, *cursor, |_, queue| *longest_queue = queue.len().max(*longest_queue));
+            Running::Overview {
+                cursor,
+                longest_queue,
+            } => {
+                let next = scan(&table.queues, *cursor, |_, queue| {
+                    *longest_queue = queue.len().max(*longest_queue)
+                });
                 *cursor = next.unwrap_or(0);
-                next.is_none().then(|| overview(host, *longest_queue, history, actions_off))
+                next.is_none()
+                    .then(|| overview(host, *longest_queue, history, actions_off))
             }
-            Running::Keys { client, cursor, search } => {
-                let Some(begin) = *cursor else { return search.step(table).then(|| keys(host, search)) };
+            Running::Keys {
+                client,
+                cursor,
+                search,
+            } => {
+                let Some(begin) = *cursor else {
+                    return search.step(table).then(|| keys(host, search));
+                };
                 *cursor = scan(&core.view().connections, begin, |_, connection| {
-                    let Some(identity) = &connection.identity else { return };
-                    let name = identity.label.rsplit_once(';').map_or(&*identity.label, |(name, _)| name);
+                    let Some(identity) = &connection.identity else {
+                        return;
+                    };
+                    let name = identity
+                        .label
+                        .rsplit_once(';')
+                        .map_or(&*identity.label, |(name, _)| name);
                     if name.contains(&**client) && core.connection_of(identity.client).is_some() {
                         search.clients.insert(identity.client);
                     }
                 });
                 None
             }
-            Running::Key { key, holders_after, waiters } => {
-                let queue = waiters.waiters(table, |number| answers::waiter(core, number, host.now))?;
+            Running::Key {
+                key,
+                holders_after,
+                waiters,
+            } => {
+                let queue =
+                    waiters.waiters(table, |number| answers::waiter(core, number, host.now))?;
                 Some(one_key(host, key, queue, *holders_after))
             }
         }
     }
 }
 
-fn overview(host: &Host<impl Backend>, longest_queue: usize, history: &History, actions_off: &str) -> Object {
+fn overview(
+    host: &Host<impl Backend>,
+    longest_queue: usize,
+    history: &History,
+    actions_off: &str,
+) -> Object {
     let (core, table, (level, sentence)) = (&*host.core, host.core.view().table(), health(host));
-    let oldest = table.waiters.get(table.line.first).map(|_| answers::waiter(core, table.line.first, host.now));
+    let oldest = table
+        .waiters
+        .get(table.line.first)
+        .map(|_| answers::waiter(core, table.line.first, host.now));
     let syncs = core.report(host.now).map(|node| &node.counts.fsyncs);
-    status::summary(core, longest_queue, host.uptime_ns, host.loop_lag_ns, host.now)
-        .with("health", Object::new().with("level", level).with("text", sentence))
-        .with("knows_clients", core.knows_clients())
-        .with("actions_off", actions_off)
-        .with("oldest_waiter", oldest.as_ref().map(status::waiter))
-        .with("sync_p99_s", syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)))
-        .with("history", history.json())
+    status::summary(
+        core,
+        longest_queue,
+        host.uptime_ns,
+        host.loop_lag_ns,
+        host.now,
+    )
+    .with(
+        "health",
+        Object::new().with("level", level).with("text", sentence),
+    )
+    .with("knows_clients", core.knows_clients())
+    .with("actions_off", actions_off)
+    .with("oldest_waiter", oldest.as_ref().map(status::waiter))
+    .with(
+        "sync_p99_s",
+        syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)),
+    )
+    .with("history", history.json())
 }
 
 fn keys(host: &Host<impl Backend>, search: &mut Search) -> Object {
     let (table, (mut keys, after)) = (host.core.view().table(), search.take_page());
     keys.retain(|key| table.keys.get(table.keys.find(key)).is_some());
     Object::new()
-        .with("keys", Vec::from_iter(keys.iter().map(|key| row(host, key))))
+        .with(
+            "keys",
+            Vec::from_iter(keys.iter().map(|key| row(host, key))),
+        )
         .with("exact", keys.contains(&search.text))
         .with("matching", search.matching)
         .with("passed", search.passed)
-        .with("after", after.map(|(rank, key)| format!("{}:{}", -rank, hex(&key))))
+        .with(
+            "after",
+            after.map(|(rank, key)| format!("{}:{}", -rank, hex(&key))),
+        )
 }
 
-fn one_key(host: &Host<impl Backend>, key: &[u8], (queue, after): Page<Waiter>, holders_after: u64) -> Object {
+fn one_key(
+    host: &Host<impl Backend>,
+    key: &[u8],
+    (queue, after): Page<Waiter>,
+    holders_after: u64,
+) -> Object {
     let table = host.core.view().table();
     let (_, mut rest) = table.holders_of(table.keys.find(key), holders_after);
     let holders = Vec::from_iter(rest.by_ref().take(HOLDERS_PER_PAGE));
-    let last_token = rest.next().and(holders.last()).map(|&number| table.tickets[number].token);
+    let last_token = rest
+        .next()
+        .and(holders.last())
+        .map(|&number| table.tickets[number].token);
     row(host, key)
         .with("queue", Vec::from_iter(queue.iter().map(status::waiter)))
         .with("after", after)
-        .with("holders", Vec::from_iter(holders.into_iter().map(|number| ticket(host, number))))
+        .with(
+            "holders",
+            Vec::from_iter(holders.into_iter().map(|number| ticket(host, number))),
+        )
         .with("holders_after", last_token.map(|token| token.to_string()))
 }
 
 fn row(host: &Host<impl Backend>, key: &[u8]) -> Object {
-    let (table, now) = (host.core.view().table(), host.core.view().mode.table_time(host.now));
+    let (table, now) = (
+        host.core.view().table(),
+        host.core.view().mode.table_time(host.now),
+    );
     let cell = table.keys.find(key);
     let ((holder_count, mut holders), queue) = (table.holders_of(cell, 0), queue_of(table, cell));
     let oldest = holders.next();
-    let limit = oldest.map(|number| table.holders_with(number).map_or(1, |holders| holders.limit().into()));
+    let limit = oldest.map(|number| {
+        table
+            .holders_with(number)
+            .map_or(1, |holders| holders.limit().into())
+    });
     let first = queue.and_then(|queue| table.waiters.get(queue.first()));
     let held = Object::new()
         .with("key", status::escaped(key))
@@ -176,9 +287,15 @@ fn row(host: &Host<impl Backend>, key: &[u8]) -> Object {
     status::with_limit(held, limit)
         .with("waiters", queue.map_or(0, |queue| queue.len()))
         .with("waiters_detached", queue.map_or(0, |queue| queue.detached))
-        .with("waited_s", first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)))
+        .with(
+            "waited_s",
+            first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)),
+        )
 }
 
 fn ticket(host: &Host<impl Backend>, number: u32) -> Object {
-    status::ticket(&answers::ticket(host.core, number, host.now), host.core.knows_clients())
+    status::ticket(
+        &answers::ticket(host.core, number, host.now),
+        host.core.knows_clients(),
+    )
 }

@@ -37,7 +37,11 @@ pub fn queue_of(table: &Table, cell: u32) -> Option<&Queue> {
 
 impl Search {
     pub fn new(text: Vec<u8>, after: Option<Ranked>) -> Self {
-        Search { text, after, ..Search::default() }
+        Search {
+            text,
+            after,
+            ..Search::default()
+        }
     }
 
     /// Look at a few more keys. Return whether the scan is finished.
@@ -50,8 +54,13 @@ impl Search {
             if cell - begin >= LOOKS_PER_STEP {
                 return false;
             }
-            let has_text = self.text.is_empty() || key.windows(self.text.len()).any(|part| part == self.text);
-            match if has_text { Some(true) } else { self.has_client(table, cell, &mut looks) } {
+            let has_text =
+                self.text.is_empty() || key.windows(self.text.len()).any(|part| part == self.text);
+            match if has_text {
+                Some(true)
+            } else {
+                self.has_client(table, cell, &mut looks)
+            } {
                 Some(true) => self.offer(key, queue_of(table, cell).map_or(0, Queue::len)),
                 Some(false) => {}
                 None => return false,
@@ -66,10 +75,17 @@ impl Search {
             return Some(false);
         }
         let (token, joined) = self.seen;
-        let holders = table.holders_of(cell, token).1.map(|number| &table.tickets[number]);
-        let queue = queue_of(table, cell).into_iter().flat_map(|queue| queue.attached_after(joined));
+        let holders = table
+            .holders_of(cell, token)
+            .1
+            .map(|number| &table.tickets[number]);
+        let queue = queue_of(table, cell)
+            .into_iter()
+            .flat_map(|queue| queue.attached_after(joined));
         let waiters = queue.map(|number| &table.waiters[number]);
-        let all = holders.map(|it| (it.client, it.token, 0)).chain(waiters.map(|it| (it.client, 0, it.joined)));
+        let all = holders
+            .map(|it| (it.client, it.token, 0))
+            .chain(waiters.map(|it| (it.client, 0, it.joined)));
         for (client, token, joined) in all {
             if self.clients.contains(&client) {
                 return Some(true);
@@ -84,7 +100,11 @@ impl Search {
     }
 
     fn offer(&mut self, key: &[u8], waiters: usize) {
-        let rank = if key == self.text { EXACT } else { -(waiters as i64) };
+        let rank = if key == self.text {
+            EXACT
+        } else {
+            -(waiters as i64)
+        };
         let is_before = |other: &Ranked| (rank, key) <= (other.0, &other.1);
         self.matching += 1;
         if self.after.as_ref().is_some_and(is_before) {
@@ -103,7 +123,14 @@ impl Search {
         first.truncate(KEYS_PER_PAGE);
         // The scan may have met a key twice, if it was released and acquired again.
         let mut seen = HashSet::new();
-        (first.into_iter().map(|(_, key)| key).filter(|key| seen.insert(key.clone())).collect(), after)
+        (
+            first
+                .into_iter()
+                .map(|(_, key)| key)
+                .filter(|key| seen.insert(key.clone()))
+                .collect(),
+            after,
+        )
     }
 }
 
@@ -128,14 +155,22 @@ mod tests {
 
     #[test]
     fn many_keys_take_several_steps_and_the_memory_of_one_page() {
-        let (mut table, key) = (Table::new(0, Limits([0; 9])), |number: u64| format!("{number:05}").into_bytes());
+        let (mut table, key) = (Table::new(0, Limits([0; 9])), |number: u64| {
+            format!("{number:05}").into_bytes()
+        });
         for number in (0..MANY).rev() {
             let cell = table.keys.find_or_add(&key(number));
             table.hold(Names::One(cell), 1, number, 1000, 0);
         }
         let mut search = Search::new(Vec::new(), Some((0, key(9))));
-        assert_eq!((finish(&mut search, &table), search.matching, search.passed), (3, MANY, 10));
-        assert_eq!(search.take_page(), ((10..60).map(key).collect(), Some((0, key(59)))));
+        assert_eq!(
+            (finish(&mut search, &table), search.matching, search.passed),
+            (3, MANY, 10)
+        );
+        assert_eq!(
+            search.take_page(),
+            ((10..60).map(key).collect(), Some((0, key(59))))
+        );
     }
 
     #[test]

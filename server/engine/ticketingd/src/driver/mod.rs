@@ -74,7 +74,10 @@ fn all_listeners<'a>(
     web: &'a mut Web,
     admin: &'a mut Option<Box<Admin>>,
 ) -> impl Iterator<Item = &'a mut Listener> {
-    clients.iter_mut().chain(&mut web.listeners).chain(admin.iter_mut().flat_map(|admin| &mut admin.listeners))
+    clients
+        .iter_mut()
+        .chain(&mut web.listeners)
+        .chain(admin.iter_mut().flat_map(|admin| &mut admin.listeners))
 }
 
 /// What a cluster node needs to meet the others.
@@ -98,7 +101,15 @@ pub trait EventLoop {
 impl Server<MemoryDispatcher<Socket>> {
     pub fn in_memory(settings: &Settings, log: Logger) -> Result<Self, Failure> {
         let secrets = settings.access.secrets.clone();
-        let core = |_| Ok(Dispatcher::new(settings.limits, secrets, log.clone(), system::unix_ms(), clock_ns()));
+        let core = |_| {
+            Ok(Dispatcher::new(
+                settings.limits,
+                secrets,
+                log.clone(),
+                system::unix_ms(),
+                clock_ns(),
+            ))
+        };
         // `--check` starts no node, and only tries the port for peers.
         let (server, _) = Server::start(settings, log.clone(), core)?;
         Ok(server)
@@ -108,7 +119,9 @@ impl Server<MemoryDispatcher<Socket>> {
 impl EventLoop for Server<MemoryDispatcher<Socket>> {
     fn turn(&mut self) -> Result<(), Failure> {
         let busy = self.clients.queues.clients.len();
-        let Some(now) = self.wait()? else { return Ok(()) };
+        let Some(now) = self.wait()? else {
+            return Ok(());
+        };
         let bytes = self.read_clients(busy, now);
         // A lease must not begin before its request was read.
         let now = clock_ns();
@@ -132,14 +145,24 @@ impl EventLoop for Server<MemoryDispatcher<Socket>> {
 
 impl Server<NodeDriver> {
     pub fn on_disk(settings: &Settings, path: &Path, log: Logger) -> Result<Self, Failure> {
-        let (mut server, port) =
-            Server::start(settings, log.clone(), |waker| NodeDriver::open(settings, path, log, waker))?;
+        let (mut server, port) = Server::start(settings, log.clone(), |waker| {
+            NodeDriver::open(settings, path, log, waker)
+        })?;
         if let Some(cluster) = &settings.cluster {
-            let peers = server.core.start_peers(cluster, port.listeners, server.poll.registry().try_clone()?)?;
+            let peers = server.core.start_peers(
+                cluster,
+                port.listeners,
+                server.poll.registry().try_clone()?,
+            )?;
             if let Some(tls) = &port.tls {
                 peers.use_tls(tls);
             }
-            let listening = server.web.listeners.iter().map(|it| &it.address).filter(|_| settings.status.has_console);
+            let listening = server
+                .web
+                .listeners
+                .iter()
+                .map(|it| &it.address)
+                .filter(|_| settings.status.has_console);
             peers.own_console = console::announced(listening, cluster);
             peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
         }
@@ -147,7 +170,9 @@ impl Server<NodeDriver> {
     }
 
     fn read_peers(&mut self) {
-        let Some(peers) = self.core.peers_mut() else { return };
+        let Some(peers) = self.core.peers_mut() else {
+            return;
+        };
         for event in &self.events {
             match event.token().into() {
                 Source::Peer(number) => peers.on_event(number, event),
@@ -159,10 +184,19 @@ impl Server<NodeDriver> {
     }
 
     fn serve_relays(&mut self, now: u64) {
-        self.due_ns = self.due_ns.min(self.core.serve_relays(self.clients.tls.as_ref(), &mut self.buffer, now));
-        while let Some(arrival) = self.core.peers_mut().and_then(|peers| peers.relays.arrivals.pop()) {
+        self.due_ns = self.due_ns.min(self.core.serve_relays(
+            self.clients.tls.as_ref(),
+            &mut self.buffer,
+            now,
+        ));
+        while let Some(arrival) = self
+            .core
+            .peers_mut()
+            .and_then(|peers| peers.relays.arrivals.pop())
+        {
             self.due_ns = now;
-            self.clients.adopt(self.poll.registry(), &mut self.core, arrival, now);
+            self.clients
+                .adopt(self.poll.registry(), &mut self.core, arrival, now);
         }
     }
 
@@ -183,7 +217,9 @@ impl Server<NodeDriver> {
 impl EventLoop for Server<NodeDriver> {
     fn turn(&mut self) -> Result<(), Failure> {
         let busy = self.clients.queues.clients.len();
-        let Some(now) = self.wait()? else { return Ok(()) };
+        let Some(now) = self.wait()? else {
+            return Ok(());
+        };
         self.read_peers();
         self.read_clients(busy, now);
         // A lease must not begin before its request was read.
@@ -233,30 +269,54 @@ impl<C: Core> Server<C> {
         };
         let tls = load(files::TLS, &settings.tls)?.map(|tls| tls.configs);
         let admin_tls = load(files::ADMIN_TLS, &settings.admin.tls)?.map(|tls| tls.configs);
-        let peer_tls = settings.cluster.as_ref().map_or(Ok(None), |cluster| load(files::PEER_TLS, &cluster.tls))?;
+        let peer_tls = settings
+            .cluster
+            .as_ref()
+            .map_or(Ok(None), |cluster| load(files::PEER_TLS, &cluster.tls))?;
         let poll = Poll::new()?;
         let waker = Arc::new(Waker::new(poll.registry(), Source::Thread.into())?);
         let mut core = core(waker.clone())?;
         core.dispatcher().has_input = Socket::has_input;
-        let peer_listen = settings.cluster.as_ref().map_or(&[][..], |cluster| &cluster.peer_listen);
+        let peer_listen = settings
+            .cluster
+            .as_ref()
+            .map_or(&[][..], |cluster| &cluster.peer_listen);
         let peer_listeners = Listener::bind_published("--peer-listen", peer_listen)?;
-        let peer_addresses = peer_listeners.iter().map(|listener| listener.address.clone()).collect();
-        let bind = if settings.cluster.is_some() { Listener::bind_published } else { Listener::bind_all };
+        let peer_addresses = peer_listeners
+            .iter()
+            .map(|listener| listener.address.clone())
+            .collect();
+        let bind = if settings.cluster.is_some() {
+            Listener::bind_published
+        } else {
+            Listener::bind_all
+        };
         let mut listeners = bind("--listen", &settings.listen)?;
         let mut web = Web::new(settings, &core, log.clone());
         web.listeners = Listener::bind_all("--http-listen", &settings.http_listen)?;
         web.process.expiries = expiries;
-        let admin = (!settings.admin.listen.is_empty()).then(|| Admin::listen(&settings.admin, admin_tls, log.clone()));
+        let admin = (!settings.admin.listen.is_empty())
+            .then(|| Admin::listen(&settings.admin, admin_tls, log.clone()));
         let mut admin = admin.transpose()?.map(Box::new);
         for listener in all_listeners(&mut listeners, &mut web, &mut admin) {
-            poll.registry().register(listener.source(), Source::Listener.into(), Interest::READABLE)?;
+            poll.registry().register(
+                listener.source(),
+                Source::Listener.into(),
+                Interest::READABLE,
+            )?;
         }
         let watcher = Watcher::new(settings.access.clone(), settings.door_files(), pems);
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
         let now = clock_ns();
         let server = Server {
             core,
-            clients: Clients { listeners, tls, queues: Default::default(), pace: Default::default(), log: log.clone() },
+            clients: Clients {
+                listeners,
+                tls,
+                queues: Default::default(),
+                pace: Default::default(),
+                log: log.clone(),
+            },
             log,
             poll,
             events: Events::with_capacity(EVENTS_MAX),
@@ -271,12 +331,21 @@ impl<C: Core> Server<C> {
             stalls_at_ns: now + GAP_NS_MAX,
             lags_ns: [0; LAG_SAMPLES],
         };
-        Ok((server, PeerPort { listeners: peer_listeners, tls: peer_tls }))
+        Ok((
+            server,
+            PeerPort {
+                listeners: peer_listeners,
+                tls: peer_tls,
+            },
+        ))
     }
 
     /// Return the addresses for clients, for HTTP and for administration.
     pub fn addresses(&self) -> [Vec<Address>; 3] {
-        let admin = self.admin.as_ref().map_or(&[][..], |admin| &admin.listeners);
+        let admin = self
+            .admin
+            .as_ref()
+            .map_or(&[][..], |admin| &admin.listeners);
         [&self.clients.listeners, &self.web.listeners, admin]
             .map(|all| all.iter().map(|it| it.address.clone()).collect())
     }
@@ -303,7 +372,12 @@ impl<C: Core> Server<C> {
     fn close_clients(&mut self) {
         self.clients.listeners.clear();
         let dispatcher = self.core.dispatcher();
-        for handle in dispatcher.connections.iter().map(|(handle, _)| handle).collect::<Vec<_>>() {
+        for handle in dispatcher
+            .connections
+            .iter()
+            .map(|(handle, _)| handle)
+            .collect::<Vec<_>>()
+        {
             dispatcher.remove(handle);
         }
     }
@@ -331,15 +405,20 @@ impl<C: Core> Server<C> {
 
     /// Return how many bytes of requests were read. `busy` clients had input left from the last turn.
     fn read_clients(&mut self, busy: usize, now: u64) -> usize {
-        self.clients.read_handshakes(&mut self.core, &mut self.buffer, now);
-        let bytes = self.clients.read_requests(&mut self.core, &mut self.buffer, busy, now);
-        self.clients.accept(self.poll.registry(), &mut self.core, now);
+        self.clients
+            .read_handshakes(&mut self.core, &mut self.buffer, now);
+        let bytes = self
+            .clients
+            .read_requests(&mut self.core, &mut self.buffer, busy, now);
+        self.clients
+            .accept(self.poll.registry(), &mut self.core, now);
         bytes
     }
 
     /// If the server has stalled, keep that out of the connections' timeouts, and return for how long.
     fn discount_stall(&mut self, now: u64) -> Option<u64> {
-        let stall_ns = now.checked_sub(std::mem::replace(&mut self.stalls_at_ns, now + GAP_NS_MAX))?;
+        let stall_ns =
+            now.checked_sub(std::mem::replace(&mut self.stalls_at_ns, now + GAP_NS_MAX))?;
         self.core.dispatcher().discount_stall(stall_ns, now);
         self.web.discount_stall(stall_ns);
         if let Some(admin) = &mut self.admin {
@@ -350,31 +429,49 @@ impl<C: Core> Server<C> {
 
     fn write_clients(&mut self, now: u64) {
         while let Some(handle) = self.core.dispatcher().next_with_news() {
-            self.clients.write(self.poll.registry(), &mut self.core, handle, now);
+            self.clients
+                .write(self.poll.registry(), &mut self.core, handle, now);
         }
     }
 
     /// Serve the HTTP ports, and decide when the next turn is due.
     fn finish_turn(&mut self, now: u64) {
         self.limit_memory(now);
-        self.due_ns = self.due_ns.min(self.web.turn(self.poll.registry(), &mut self.core, now));
+        self.due_ns = self
+            .due_ns
+            .min(self.web.turn(self.poll.registry(), &mut self.core, now));
         if let Some(admin) = &mut self.admin {
             let loop_lag_ns = self.web.process.loop_lag_ns;
-            self.due_ns = self.due_ns.min(admin.turn(self.poll.registry(), &mut self.core, loop_lag_ns, now));
+            self.due_ns =
+                self.due_ns
+                    .min(admin.turn(self.poll.registry(), &mut self.core, loop_lag_ns, now));
         }
-        if self.clients.queues.has_input() || self.clients.listeners.iter().any(|listener| listener.is_ready) {
+        if self.clients.queues.has_input()
+            || self
+                .clients
+                .listeners
+                .iter()
+                .any(|listener| listener.is_ready)
+        {
             self.due_ns = now;
         }
     }
 
     fn limit_memory(&mut self, now: u64) {
         if self.core.dispatcher().buffers_may_be_full() {
-            for handle in self.core.dispatcher().limit_buffers(Socket::buffered_bytes, now) {
+            for handle in self
+                .core
+                .dispatcher()
+                .limit_buffers(Socket::buffered_bytes, now)
+            {
                 self.core.dispatcher().connections[handle].socket.abandon();
                 self.due_ns = now;
             }
         }
-        if self.trims.is_due(self.core.dispatcher().footprint_bytes(), now) {
+        if self
+            .trims
+            .is_due(self.core.dispatcher().footprint_bytes(), now)
+        {
             memory::trim();
         }
     }
@@ -383,8 +480,13 @@ impl<C: Core> Server<C> {
         let mut has_updates = false;
         for event in &self.events {
             match event.token().into() {
-                Source::Client(handle) if self.core.dispatcher().connections.get(handle).is_some() => {
-                    if self.core.dispatcher().connections[handle].socket.on_event(event) {
+                Source::Client(handle)
+                    if self.core.dispatcher().connections.get(handle).is_some() =>
+                {
+                    if self.core.dispatcher().connections[handle]
+                        .socket
+                        .on_event(event)
+                    {
                         self.core.dispatcher().announce(handle);
                     }
                     self.clients.queues.offer(self.core.dispatcher(), handle);
@@ -400,14 +502,32 @@ impl<C: Core> Server<C> {
                 Source::Peer(_) | Source::Relay(..) => {}
                 // There are few listeners, and trying one in vain is cheap.
                 Source::Listener => {
-                    all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry)
+                    all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin)
+                        .for_each(Listener::retry)
                 }
                 Source::Thread => has_updates = true,
             }
         }
-        while let Some(update) = has_updates.then(|| self.watcher.1.try_recv().ok()).flatten() {
-            let Server { core, clients, web, admin, log, .. } = self;
-            Reloader { core, clients, web, admin: admin.as_deref_mut(), log }.use_update(update, now);
+        while let Some(update) = has_updates
+            .then(|| self.watcher.1.try_recv().ok())
+            .flatten()
+        {
+            let Server {
+                core,
+                clients,
+                web,
+                admin,
+                log,
+                ..
+            } = self;
+            Reloader {
+                core,
+                clients,
+                web,
+                admin: admin.as_deref_mut(),
+                log,
+            }
+            .use_update(update, now);
         }
     }
 
@@ -416,10 +536,15 @@ impl<C: Core> Server<C> {
         self.lags_ns[0] = now - std::mem::replace(&mut self.tick_ns, now + TICK_NS);
         self.web.process.loop_lag_ns = self.lags_ns.into_iter().max().unwrap_or(0);
         // Input piles up in the kernel without any turn seeing it.
-        self.core
-            .dispatcher()
-            .expect_buffered(|socket| if socket.may_have_input() { socket.buffered_bytes() } else { 0 });
+        self.core.dispatcher().expect_buffered(|socket| {
+            if socket.may_have_input() {
+                socket.buffered_bytes()
+            } else {
+                0
+            }
+        });
         // A listener that ran out of descriptors gets no new event for the connections that wait.
-        all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin).for_each(Listener::retry);
+        all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin)
+            .for_each(Listener::retry);
     }
 }

@@ -46,44 +46,73 @@ To check the values too, run: ticketingd environment run FILE ticketingd --check
 
 /// Return the warnings about the file that the unit has passed, or an error if starting is unsafe.
 pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
-    let Ok(path) = std::env::var(ON_STDIN_VARIABLE) else { return Ok(Vec::new()) };
+    let Ok(path) = std::env::var(ON_STDIN_VARIABLE) else {
+        return Ok(Vec::new());
+    };
     let mut content = Vec::new();
     if let Err(error) = io::stdin().read_to_end(&mut content) {
-        return Ok(vec![format!("{path} can't be checked: {}", explain(&error))]);
+        return Ok(vec![format!(
+            "{path} can't be checked: {}",
+            explain(&error)
+        )]);
     }
     let slips = slips::find(&String::from_utf8_lossy(&content));
     let warnings = Vec::from_iter(slips.iter().map(|slip| format!("{path}, {}", slip.text)));
     let is_set = |name: &str| {
-        let text = flags
-            .flag(name)
-            .map(String::from)
-            .or_else(|| std::env::var_os(variable(name)).map(|it| it.to_string_lossy().into_owned()));
+        let text = flags.flag(name).map(String::from).or_else(|| {
+            std::env::var_os(variable(name)).map(|it| it.to_string_lossy().into_owned())
+        });
         text.is_some_and(|it| !["", "off"].contains(&trimmed(&it)))
     };
-    let unset = GUARDS.iter().filter(|(names, needs)| needs.is_none_or(is_set) && !names.iter().any(|it| is_set(it)));
+    let unset = GUARDS
+        .iter()
+        .filter(|(names, needs)| needs.is_none_or(is_set) && !names.iter().any(|it| is_set(it)));
     let is_lost = |name: &str| slips.iter().any(|slip| slip.lost == Some(variable(name)));
-    let Some(&name) = unset.flat_map(|(names, _)| *names).find(|name| is_lost(name)) else { return Ok(warnings) };
-    let danger =
-        if name == "data-dir" { "grant keys that are still held" } else { "admit callers that it must refuse" };
-    Err(wrong!("{}\nwithout {}, the server would {danger}; correct that line", warnings.join("\n"), variable(name)))
+    let Some(&name) = unset
+        .flat_map(|(names, _)| *names)
+        .find(|name| is_lost(name))
+    else {
+        return Ok(warnings);
+    };
+    let danger = if name == "data-dir" {
+        "grant keys that are still held"
+    } else {
+        "admit callers that it must refuse"
+    };
+    Err(wrong!(
+        "{}\nwithout {}, the server would {danger}; correct that line",
+        warnings.join("\n"),
+        variable(name)
+    ))
 }
 
 /// Run `ticketingd environment`, and return what to print.
 pub fn run(words: &[OsString]) -> Result<Option<String>, Failure> {
     match words {
         _ if words.iter().take(2).any(|it| it == "--help" || it == "-h") => Ok(Some(USAGE.into())),
-        [command, path] if command == "check" => match report(path.as_ref(), &read(path.as_ref())?) {
+        [command, path] if command == "check" => match report(path.as_ref(), &read(path.as_ref())?)
+        {
             found if found.is_empty() => Ok(None),
             found => Err(Failure::Settings(found.join("\n"))),
         },
         [command, path] if command == "data-dir" => Ok(Some(data_dir(path.as_ref())?)),
         [command, path, program, rest @ ..] if command == "run" => {
             let file = read(path.as_ref())?;
-            let status = hand_over_to(Command::new(program).args(rest).envs(reader::variables(&file)));
-            let status = status.map_err(|error| wrong!("{program:?} can't be run: {}", explain(&error)))?;
-            status.success().then_some(None).ok_or(Failure::Logged(status.code().unwrap_or(1) as u8))
+            let status = hand_over_to(
+                Command::new(program)
+                    .args(rest)
+                    .envs(reader::variables(&file)),
+            );
+            let status =
+                status.map_err(|error| wrong!("{program:?} can't be run: {}", explain(&error)))?;
+            status
+                .success()
+                .then_some(None)
+                .ok_or(Failure::Logged(status.code().unwrap_or(1) as u8))
         }
-        _ => Err(Failure::Settings(format!("environment needs a command and a file\n{USAGE}"))),
+        _ => Err(Failure::Settings(format!(
+            "environment needs a command and a file\n{USAGE}"
+        ))),
     }
 }
 
@@ -99,32 +128,51 @@ fn hand_over_to(command: &mut Command) -> io::Result<ExitStatus> {
 }
 
 fn read(path: &Path) -> Checked<String> {
-    let content = lines::read(path).map_err(|why| lines::refusal("FILE", path, "lines of NAME=value", why))?;
+    let content = lines::read(path)
+        .map_err(|why| lines::refusal("FILE", path, "lines of NAME=value", why))?;
     let file = String::from_utf8_lossy(&content).into_owned();
     // systemd accepts any encoding in comments.
-    let is_garbled = |it: &reader::Statement| it.value.is_some() && it.text.contains(char::REPLACEMENT_CHARACTER);
-    if file.contains('\0') || (file.as_bytes() != content && reader::statements(&file).iter().any(is_garbled)) {
-        return Err(wrong!("systemd can't read {}; save it as UTF-8", path.display()));
+    let is_garbled = |it: &reader::Statement| {
+        it.value.is_some() && it.text.contains(char::REPLACEMENT_CHARACTER)
+    };
+    if file.contains('\0')
+        || (file.as_bytes() != content && reader::statements(&file).iter().any(is_garbled))
+    {
+        return Err(wrong!(
+            "systemd can't read {}; save it as UTF-8",
+            path.display()
+        ));
     }
     Ok(file)
 }
 
 fn report(path: &Path, file: &str) -> Vec<String> {
-    slips::find(file).iter().map(|slip| format!("{}, {}", path.display(), slip.text)).collect()
+    slips::find(file)
+        .iter()
+        .map(|slip| format!("{}, {}", path.display(), slip.text))
+        .collect()
 }
 
 fn data_dir(path: &Path) -> Checked<String> {
     let (file, name, mut given) = (read(path)?, variable("data-dir"), Given::default());
-    let value = reader::variables(&file).remove(name.as_str()).unwrap_or_default();
-    let found =
-        given.add_variables([(name.clone().into(), value.into())].into_iter()).and_then(|()| given.path("data-dir"));
+    let value = reader::variables(&file)
+        .remove(name.as_str())
+        .unwrap_or_default();
+    let found = given
+        .add_variables([(name.clone().into(), value.into())].into_iter())
+        .and_then(|()| given.path("data-dir"));
     match found {
         // systemd starts a service in the root directory.
         Ok(Some(found)) => Ok(Path::new("/").join(found).display().to_string()),
         _ => {
-            let problem =
-                format!("{} has no usable {name}; if a drop-in sets it, see: systemctl cat ticketing", path.display());
-            Err([vec![problem], report(path, &file)].concat().join("\n").into())
+            let problem = format!(
+                "{} has no usable {name}; if a drop-in sets it, see: systemctl cat ticketing",
+                path.display()
+            );
+            Err([vec![problem], report(path, &file)]
+                .concat()
+                .join("\n")
+                .into())
         }
     }
 }

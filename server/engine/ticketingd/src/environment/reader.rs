@@ -19,8 +19,13 @@ pub struct Statement<'a> {
 impl Statement<'_> {
     /// Return the value, unless systemd drops the statement.
     pub fn assigned(&self) -> Option<&str> {
-        let is_name = self.name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
-        self.value.as_deref().filter(|_| is_name && self.name.starts_with(|it: char| !it.is_ascii_digit()))
+        let is_name = self
+            .name
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || it == b'_');
+        self.value
+            .as_deref()
+            .filter(|_| is_name && self.name.starts_with(|it: char| !it.is_ascii_digit()))
     }
 }
 
@@ -32,16 +37,28 @@ pub fn statements(file: &str) -> Vec<Statement<'_>> {
         (first, rest) = start.split_at(start.find(LINE_ENDS).unwrap_or(start.len()));
         let is_comment = first.is_empty() || first.starts_with(['#', ';']);
         if !is_comment {
-            let sign = first.match_indices('=').map(|(at, _)| at).find(|&at| at > 0);
+            let sign = first
+                .match_indices('=')
+                .map(|(at, _)| at)
+                .find(|&at| at > 0);
             let value = sign.map(|at| {
                 rest = &start[at + 1..];
                 take_value(&mut rest)
             });
             let name = first[..sign.unwrap_or(first.len())].trim_end_matches(BLANKS);
-            found.push(Statement { line, text: &start[..start.len() - rest.len()], name, value, follows_backslash });
+            found.push(Statement {
+                line,
+                text: &start[..start.len() - rest.len()],
+                name,
+                value,
+                follows_backslash,
+            });
         }
         follows_backslash = is_comment && first.ends_with('\\') && rest.starts_with('\n');
-        rest = rest.strip_prefix("\r\n").or(rest.get(1..)).unwrap_or_default();
+        rest = rest
+            .strip_prefix("\r\n")
+            .or(rest.get(1..))
+            .unwrap_or_default();
         line += line_ends(&start[..start.len() - rest.len()]);
     }
     found
@@ -53,7 +70,10 @@ pub fn line_ends(text: &str) -> usize {
 
 /// Return the variables that a service gets. A later line overrides an earlier one.
 pub fn variables(file: &str) -> BTreeMap<&str, String> {
-    statements(file).iter().filter_map(|it| Some((it.name, it.assigned()?.to_owned()))).collect()
+    statements(file)
+        .iter()
+        .filter_map(|it| Some((it.name, it.assigned()?.to_owned())))
+        .collect()
 }
 
 /// A value is any number of quoted parts, and then a bare part, in which quotes mean nothing.
@@ -61,7 +81,9 @@ fn take_value(rest: &mut &str) -> String {
     let mut value = String::new();
     loop {
         *rest = rest.trim_start_matches(BLANKS);
-        let Some(quote) = take(rest, |it| it == '"' || it == '\'') else { return value + &take_bare(rest) };
+        let Some(quote) = take(rest, |it| it == '"' || it == '\'') else {
+            return value + &take_bare(rest);
+        };
         while let Some(letter) = take(rest, |_| true).filter(|&it| it != quote) {
             if (quote, letter) != ('"', '\\') {
                 value.push(letter);

@@ -27,11 +27,17 @@ pub struct Slip {
 
 impl Slip {
     fn new(line: usize, problem: &str) -> Self {
-        Slip { text: format!("line {line}: {problem}"), lost: None }
+        Slip {
+            text: format!("line {line}: {problem}"),
+            lost: None,
+        }
     }
 
     fn losing(line: usize, name: &str, problem: &str) -> Self {
-        Slip { lost: Some(name.into()), ..Slip::new(line, &format!("{name} {problem}")) }
+        Slip {
+            lost: Some(name.into()),
+            ..Slip::new(line, &format!("{name} {problem}"))
+        }
     }
 }
 
@@ -39,10 +45,14 @@ pub fn find(file: &str) -> Vec<Slip> {
     let known = Vec::from_iter(all_variables().chain(OTHER_VARIABLES.map(String::from)));
     let (all, mut found) = (statements(file), Vec::new());
     for (at, statement) in all.iter().enumerate() {
-        found.extend(cut_in_two(statement, all.get(at + 1), &known).or_else(|| match statement.assigned() {
-            None => dropped(statement, &known),
-            Some(value) if known.iter().any(|it| it == statement.name) => altered(statement, value, &all[at + 1..]),
-            Some(_) => misnamed(statement, &known),
+        found.extend(cut_in_two(statement, all.get(at + 1), &known).or_else(|| {
+            match statement.assigned() {
+                None => dropped(statement, &known),
+                Some(value) if known.iter().any(|it| it == statement.name) => {
+                    altered(statement, value, &all[at + 1..])
+                }
+                Some(_) => misnamed(statement, &known),
+            }
         }));
         found.extend(swallowed(statement, &known));
     }
@@ -57,7 +67,11 @@ fn cut_in_two(statement: &Statement, next: Option<&Statement>, known: &[String])
     };
     let parts = [statement.name, end];
     let meant = misspelled(&parts.concat(), known).filter(|it| !parts.contains(it))?;
-    Some(Slip::losing(statement.line, meant, "is not set, because its name is misspelled or cut in two"))
+    Some(Slip::losing(
+        statement.line,
+        meant,
+        "is not set, because its name is misspelled or cut in two",
+    ))
 }
 
 fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
@@ -66,27 +80,44 @@ fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
     if visible.is_empty() || visible.starts_with(['#', ';']) {
         return None;
     }
-    let Some(meant) = misspelled(name, known).or_else(|| mentioned(name, known)).filter(|_| !visible.starts_with("//"))
+    let Some(meant) = misspelled(name, known)
+        .or_else(|| mentioned(name, known))
+        .filter(|_| !visible.starts_with("//"))
     else {
         // The line may hold the value of the data directory or of a secret, so don't suggest making it a comment.
-        return Some(Slip::new(line, "systemd ignores this line, because it isn't NAME=value"));
+        return Some(Slip::new(
+            line,
+            "systemd ignores this line, because it isn't NAME=value",
+        ));
     };
     let advice = match name.is_ascii() {
         true => format!("begin it with exactly {meant}="),
-        false => "save the file without a byte order mark, and type the name and its = again".into(),
+        false => {
+            "save the file without a byte order mark, and type the name and its = again".into()
+        }
     };
-    Some(Slip::losing(line, meant, &format!("is not set, because systemd ignores this line; {advice}")))
+    Some(Slip::losing(
+        line,
+        meant,
+        &format!("is not set, because systemd ignores this line; {advice}"),
+    ))
 }
 
 fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Option<Slip> {
     if let Some(meant) = misspelled(name, known) {
-        return Some(Slip::losing(line, meant, "is not set, because its name is misspelled"));
+        return Some(Slip::losing(
+            line,
+            meant,
+            "is not set, because its name is misspelled",
+        ));
     }
     // A name such as OLD_TICKETING_ACCESS_FILE may be a way to turn a line off.
     let problem = match mentioned(name, known) {
         Some(meant) => format!("the name is not a setting; did you mean {meant}?"),
         None if !name.to_uppercase().starts_with(PREFIX) => return None,
-        None if name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_') => format!("{name} is not a setting"),
+        None if name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_') => {
+            format!("{name} is not a setting")
+        }
         None => "the name is not a setting".into(),
     };
     Some(Slip::new(line, &problem))
@@ -94,17 +125,41 @@ fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Opti
 
 /// Check a statement whose name is right.
 fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Slip> {
-    let &Statement { line, name, text, .. } = statement;
+    let &Statement {
+        line, name, text, ..
+    } = statement;
     if statement.follows_backslash {
-        return Some(Slip::losing(line, name, "is ignored before systemd 254; remove the backslash above it"));
+        return Some(Slip::losing(
+            line,
+            name,
+            "is ignored before systemd 254; remove the backslash above it",
+        ));
     }
-    if value.is_empty() && later.first().is_some_and(|next| next.line == line + 1 && next.value.is_none()) {
-        return Some(Slip::losing(line, name, "is empty; write its value on the same line"));
+    if value.is_empty()
+        && later
+            .first()
+            .is_some_and(|next| next.line == line + 1 && next.value.is_none())
+    {
+        return Some(Slip::losing(
+            line,
+            name,
+            "is empty; write its value on the same line",
+        ));
     }
-    let last = later.iter().rfind(|it| it.name == name && it.value.is_some());
+    let last = later
+        .iter()
+        .rfind(|it| it.name == name && it.value.is_some());
     let problem = if let Some(last) = last.filter(|it| it.assigned() != Some(value)) {
-        format!("has no effect here, because line {} sets it again", last.line)
-    } else if value.contains(LINE_ENDS) || text.lines().skip(1).any(|it| it.trim_start().starts_with('#')) {
+        format!(
+            "has no effect here, because line {} sets it again",
+            last.line
+        )
+    } else if value.contains(LINE_ENDS)
+        || text
+            .lines()
+            .skip(1)
+            .any(|it| it.trim_start().starts_with('#'))
+    {
         "continues on the next line, because of an open quote or a backslash".into()
     } else if !name.ends_with("_SECRET") && (has_strays(value) || is_wrapped(text)) {
         "has a comment, a quote or punctuation that becomes part of its value".into()
@@ -121,13 +176,27 @@ fn has_strays(value: &str) -> bool {
 
 /// Find the settings that have become part of another line's value.
 fn swallowed(statement: &Statement, known: &[String]) -> Vec<Slip> {
-    let problem = format!("is not set, because it is part of the value in line {}", statement.line);
-    let found = statement.text.match_indices('=').skip(1).filter_map(|(at, _)| {
-        let before = &statement.text[..at];
-        let own_line = before.rsplit(LINE_ENDS).next().filter(|it| !it.contains('#') && !it.starts_with(';'))?;
-        let name = known.iter().find(|it| own_line.trim_end().ends_with(*it))?;
-        Some(Slip::losing(statement.line + line_ends(before), name, &problem))
-    });
+    let problem = format!(
+        "is not set, because it is part of the value in line {}",
+        statement.line
+    );
+    let found = statement
+        .text
+        .match_indices('=')
+        .skip(1)
+        .filter_map(|(at, _)| {
+            let before = &statement.text[..at];
+            let own_line = before
+                .rsplit(LINE_ENDS)
+                .next()
+                .filter(|it| !it.contains('#') && !it.starts_with(';'))?;
+            let name = known.iter().find(|it| own_line.trim_end().ends_with(*it))?;
+            Some(Slip::losing(
+                statement.line + line_ends(before),
+                name,
+                &problem,
+            ))
+        });
     found.collect()
 }
 
@@ -138,16 +207,33 @@ fn misspelled<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
         Some(short) if letters(short) == written => 0,
         _ => strsim::osa_distance(&letters(it), &written),
     };
-    known.iter().map(String::as_str).min_by_key(|it| typos(it)).filter(|it| typos(it) <= TYPOS_MAX)
+    known
+        .iter()
+        .map(String::as_str)
+        .min_by_key(|it| typos(it))
+        .filter(|it| typos(it) <= TYPOS_MAX)
 }
 
 /// Return the variable whose name stands in a text.
 fn mentioned<'a>(text: &str, known: &'a [String]) -> Option<&'a str> {
-    let mut words = text.split([' ', '\t', ':']).filter(|it| it.contains(['_', '-']) && !it.contains('/'));
-    let whole = || known.iter().map(String::as_str).filter(|it| text.contains(it)).max_by_key(|it| it.len());
-    words.find_map(|word| misspelled(word, known)).or_else(whole)
+    let mut words = text
+        .split([' ', '\t', ':'])
+        .filter(|it| it.contains(['_', '-']) && !it.contains('/'));
+    let whole = || {
+        known
+            .iter()
+            .map(String::as_str)
+            .filter(|it| text.contains(it))
+            .max_by_key(|it| it.len())
+    };
+    words
+        .find_map(|word| misspelled(word, known))
+        .or_else(whole)
 }
 
 fn letters(name: &str) -> String {
-    name.chars().filter(char::is_ascii_alphanumeric).map(|it| it.to_ascii_uppercase()).collect()
+    name.chars()
+        .filter(char::is_ascii_alphanumeric)
+        .map(|it| it.to_ascii_uppercase())
+        .collect()
 }

@@ -7,35 +7,59 @@ use super::{m, seconds, Page};
 use crate::backend::NodeReport;
 
 pub(super) fn write(page: &mut Page, node: &NodeReport, now: u64) {
-    let NodeReport { status, counts, redirects, .. } = node;
-    page.metric(m::RAFT_HAS_LEADER).is(u8::from(status.leader_slot.is_some()));
-    page.metric(m::RAFT_IS_LEADER).is(u8::from(status.leader_slot == Some(status.slot)));
+    let NodeReport {
+        status,
+        counts,
+        redirects,
+        ..
+    } = node;
+    page.metric(m::RAFT_HAS_LEADER)
+        .is(u8::from(status.leader_slot.is_some()));
+    page.metric(m::RAFT_IS_LEADER)
+        .is(u8::from(status.leader_slot == Some(status.slot)));
     page.metric(m::RAFT_IS_VOTER).is(u8::from(status.is_voter));
     page.metric(m::RAFT_VOTERS).is(status.voters);
     page.metric(m::RAFT_TERM).is(status.term);
     page.metric(m::RAFT_COMMIT_INDEX).is(status.commit);
     page.metric(m::RAFT_APPLIED_INDEX).is(status.applied);
     page.metric(m::RAFT_PROPOSALS_PENDING).is(status.pending);
-    page.metric(m::RAFT_LEADER_CHANGES_TOTAL).is(counts.leader_changes);
-    page.metric(m::RAFT_CLUSTER_INFO).by("cluster_id", [(hex(&status.cluster_id).as_str(), 1)]);
+    page.metric(m::RAFT_LEADER_CHANGES_TOTAL)
+        .is(counts.leader_changes);
+    page.metric(m::RAFT_CLUSTER_INFO)
+        .by("cluster_id", [(hex(&status.cluster_id).as_str(), 1)]);
     peers(page, status, &node.round_trips_ns);
-    page.metric(m::REDIRECTED_CLIENTS_TOTAL).is(redirects.new_clients);
-    page.metric(m::LEADER_WELCOMES_TOTAL).is(redirects.leader_welcomes);
-    page.metric(m::RETURNING_CLIENTS).is(redirects.returning(now));
-    page.metric(m::RELAYED_CONNECTIONS).is(redirects.relaying.relays);
+    page.metric(m::REDIRECTED_CLIENTS_TOTAL)
+        .is(redirects.new_clients);
+    page.metric(m::LEADER_WELCOMES_TOTAL)
+        .is(redirects.leader_welcomes);
+    page.metric(m::RETURNING_CLIENTS)
+        .is(redirects.returning(now));
+    page.metric(m::RELAYED_CONNECTIONS)
+        .is(redirects.relaying.relays);
     page.metric(m::WAL_BYTES).is(counts.wal_bytes);
     page.metric(m::WAL_ROOM_BYTES).is(node.log_room_bytes);
-    for (metric, it) in
-        [(m::WAL_FSYNC_DURATION_SECONDS, &counts.fsyncs), (m::SNAPSHOT_DURATION_SECONDS, &counts.snapshots)]
-    {
-        page.metric(metric).buckets(&[], &it.bounds_ns, &it.counts, it.sum_ns);
+    for (metric, it) in [
+        (m::WAL_FSYNC_DURATION_SECONDS, &counts.fsyncs),
+        (m::SNAPSHOT_DURATION_SECONDS, &counts.snapshots),
+    ] {
+        page.metric(metric)
+            .buckets(&[], &it.bounds_ns, &it.counts, it.sum_ns);
     }
 }
 
 fn peers(page: &mut Page, status: &ClusterStatus, round_trips_ns: &[(u8, u64)]) {
-    let others = || status.members.iter().filter(|it| it.node_id != Some(status.node_id) && it.kind != Kind::Learner);
-    page.metric(m::RAFT_PEER_UP).by("peer", others().map(|it| (it.slot, u8::from(it.is_up))));
-    page.metric(m::RAFT_PEER_LAG_ENTRIES).by("peer", others().filter_map(|it| Some((it.slot, it.lag?))));
-    page.metric(m::RAFT_PEER_ROUND_TRIP_SECONDS)
-        .by("peer", round_trips_ns.iter().map(|&(slot, ns)| (slot, seconds(ns))));
+    let others = || {
+        status
+            .members
+            .iter()
+            .filter(|it| it.node_id != Some(status.node_id) && it.kind != Kind::Learner)
+    };
+    page.metric(m::RAFT_PEER_UP)
+        .by("peer", others().map(|it| (it.slot, u8::from(it.is_up))));
+    page.metric(m::RAFT_PEER_LAG_ENTRIES)
+        .by("peer", others().filter_map(|it| Some((it.slot, it.lag?))));
+    page.metric(m::RAFT_PEER_ROUND_TRIP_SECONDS).by(
+        "peer",
+        round_trips_ns.iter().map(|&(slot, ns)| (slot, seconds(ns))),
+    );
 }

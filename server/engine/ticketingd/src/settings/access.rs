@@ -42,28 +42,51 @@ impl Access {
             return Ok(self);
         }
         // Refusals show the prefix to clients.
-        if let Some(rule) = self.rules.iter().find(|rule| self.secrets.iter().any(|it| it.value == rule.prefix)) {
-            return Err(format!("line {}: the prefix is a secret; is this the secret file?", rule.line));
+        if let Some(rule) = self
+            .rules
+            .iter()
+            .find(|rule| self.secrets.iter().any(|it| it.value == rule.prefix))
+        {
+            return Err(format!(
+                "line {}: the prefix is a secret; is this the secret file?",
+                rule.line
+            ));
         }
         let mut prefixes = Vec::new();
         for secret in &self.secrets {
-            let twins = self.secrets.iter().filter(|twin| twin.value == secret.value);
-            let mut ruled = twins.filter_map(|twin| Some((&twin.name, &self.rule_of(twin)?.prefix)));
+            let twins = self
+                .secrets
+                .iter()
+                .filter(|twin| twin.value == secret.value);
+            let mut ruled =
+                twins.filter_map(|twin| Some((&twin.name, &self.rule_of(twin)?.prefix)));
             let first = ruled.next();
-            if let Some(((one, _), (other, _))) = first.and_then(|it| Some((it, ruled.find(|twin| twin.1 != it.1)?))) {
+            if let Some(((one, _), (other, _))) =
+                first.and_then(|it| Some((it, ruled.find(|twin| twin.1 != it.1)?)))
+            {
                 let advice = "give each name a secret of its own";
-                return Err(format!("'{one}' and '{other}' are the same secret, but have different rules; {advice}"));
+                return Err(format!(
+                    "'{one}' and '{other}' are the same secret, but have different rules; {advice}"
+                ));
             }
             prefixes.push(first.map(|(_, prefix)| prefix.clone()));
         }
-        self.secrets.iter_mut().zip(prefixes).for_each(|(secret, prefix)| secret.prefix = prefix);
-        Door::ALL.into_iter().try_for_each(|door| self.check_apart(door, &self.privileged[door as usize]))?;
+        self.secrets
+            .iter_mut()
+            .zip(prefixes)
+            .for_each(|(secret, prefix)| secret.prefix = prefix);
+        Door::ALL
+            .into_iter()
+            .try_for_each(|door| self.check_apart(door, &self.privileged[door as usize]))?;
         Ok(self)
     }
 
     /// Return an error if a restricted secret is one of these secrets, which open `door`.
     pub fn check_apart(&self, door: Door, privileged: &[Secret]) -> Parsed<()> {
-        let mut restricted = self.secrets.iter().filter(|secret| secret.prefix.as_deref() != Some(&[]));
+        let mut restricted = self
+            .secrets
+            .iter()
+            .filter(|secret| secret.prefix.as_deref() != Some(&[]));
         match restricted.find(|secret| privileged.iter().any(|it| it.value == secret.value)) {
             Some(Secret { name, .. }) => Err(format!(
                 "the secret '{name}' is restricted, but would also open {} (--{}); use another secret for that",
@@ -79,54 +102,100 @@ impl Access {
         let secret_file = self.secret_file.as_deref().filter(|_| is_reloadable[0]);
         let access_file = self.access_file.as_deref().filter(|_| is_reloadable[1]);
         let (secrets, rules) = (secret_file.map(secrets::read), access_file.map(read));
-        (secrets.unwrap_or_else(|| Ok(self.secrets.clone())), rules.unwrap_or_else(|| Ok(self.rules.clone())))
+        (
+            secrets.unwrap_or_else(|| Ok(self.secrets.clone())),
+            rules.unwrap_or_else(|| Ok(self.rules.clone())),
+        )
     }
 
     /// Use new contents, and return what is wrong with the secret file and with the access file.
     /// Unless both are good, access can only shrink, so that a typo never undoes a revocation.
     pub fn reload(&mut self, (secrets, rules): Contents) -> [Option<String>; 2] {
         let known = secrets.clone().unwrap_or_else(|_| self.secrets.clone());
-        let found = rules.and_then(|rules| Ok(Access { secrets: known, rules, ..self.clone() }.restricted()?));
+        let found = rules.and_then(|rules| {
+            Ok(Access {
+                secrets: known,
+                rules,
+                ..self.clone()
+            }
+            .restricted()?)
+        });
         match (&secrets, &found) {
             (Ok(_), Ok(found)) => self.clone_from(found),
-            (Ok(secrets), Err(_)) => self.secrets.retain(|old| secrets.iter().any(|new| new.value == old.value)),
+            (Ok(secrets), Err(_)) => self
+                .secrets
+                .retain(|old| secrets.iter().any(|new| new.value == old.value)),
             (Err(_), Ok(found)) => {
                 for (old, new) in self.secrets.iter_mut().zip(&found.secrets) {
-                    old.prefix = old.prefix.take().zip(new.prefix.clone()).and_then(intersection);
+                    old.prefix = old
+                        .prefix
+                        .take()
+                        .zip(new.prefix.clone())
+                        .and_then(intersection);
                 }
             }
             (Err(_), Err(_)) => {}
         }
-        [(&self.secret_file, secrets.err()), (&self.access_file, found.err())]
-            .map(|(path, why)| Some(format!("{}: {}", path.as_ref()?.display(), why?)))
+        [
+            (&self.secret_file, secrets.err()),
+            (&self.access_file, found.err()),
+        ]
+        .map(|(path, why)| Some(format!("{}: {}", path.as_ref()?.display(), why?)))
     }
 
     /// Return a message for each secret whose name has no rule.
     pub fn without_rule(&self) -> Vec<String> {
         let advice = "add a line with its name and a prefix, or with its name and * for all keys";
-        let unlisted = self.secrets.iter().filter(|it| self.access_file.is_some() && self.rule_of(it).is_none());
-        unlisted.map(|secret| format!("the secret '{}' has no rule; {advice}", secret.name)).collect()
+        let unlisted = self
+            .secrets
+            .iter()
+            .filter(|it| self.access_file.is_some() && self.rule_of(it).is_none());
+        unlisted
+            .map(|secret| format!("the secret '{}' has no rule; {advice}", secret.name))
+            .collect()
     }
 
     /// Return a warning for each short secret, and for each rule that names no secret.
     pub fn warnings(&self) -> Vec<String> {
-        let unused = self.rules.iter().filter(|rule| self.secrets.iter().all(|it| it.written_name != rule.name));
+        let unused = self
+            .rules
+            .iter()
+            .filter(|rule| self.secrets.iter().all(|it| it.written_name != rule.name));
         let messages = unused.map(|rule| {
-            let is_secret = self.secrets.iter().any(|secret| secret.value == rule.name.as_bytes());
-            let name = if is_secret { "that name".into() } else { format!("the name '{}'", rule.name) };
-            format!("line {} of the access file has no effect, because no secret has {name}", rule.line)
+            let is_secret = self
+                .secrets
+                .iter()
+                .any(|secret| secret.value == rule.name.as_bytes());
+            let name = if is_secret {
+                "that name".into()
+            } else {
+                format!("the name '{}'", rule.name)
+            };
+            format!(
+                "line {} of the access file has no effect, because no secret has {name}",
+                rule.line
+            )
         });
-        secrets::weak(&self.secrets).into_iter().chain(messages).collect()
+        secrets::weak(&self.secrets)
+            .into_iter()
+            .chain(messages)
+            .collect()
     }
 
     fn rule_of(&self, secret: &Secret) -> Option<&Rule> {
-        self.rules.iter().find(|rule| rule.name == secret.written_name)
+        self.rules
+            .iter()
+            .find(|rule| rule.name == secret.written_name)
     }
 }
 
 /// Return the prefix of the keys that both prefixes allow, if there are any.
 fn intersection((one, other): (Vec<u8>, Vec<u8>)) -> Option<Vec<u8>> {
-    let (short, long) = if one.len() < other.len() { (one, other) } else { (other, one) };
+    let (short, long) = if one.len() < other.len() {
+        (one, other)
+    } else {
+        (other, one)
+    };
     long.starts_with(&short).then_some(long)
 }
 
@@ -144,9 +213,15 @@ fn parse(content: &[u8]) -> Parsed<Vec<Rule>> {
         }
         let (name, prefix) = parse_entry(entry).map_err(|why| format!("line {line}: {why}"))?;
         if rules.iter().any(|rule| rule.name == name) {
-            return Err(format!("line {line}: an earlier line has the same name, but a secret has only one prefix"));
+            return Err(format!(
+                "line {line}: an earlier line has the same name, but a secret has only one prefix"
+            ));
         }
-        rules.push(Rule { name, prefix: prefix.into(), line });
+        rules.push(Rule {
+            name,
+            prefix: prefix.into(),
+            line,
+        });
     }
     if rules.is_empty() {
         return Err("it contains no rule".into());
@@ -162,30 +237,46 @@ fn parse_entry(entry: &[u8]) -> Parsed<(String, &[u8])> {
         (None, (name, rest)) => (name, skip(rest.unwrap_or_default(), BLANKS)),
     };
     if !is_name(name) {
-        return Err("it must start with a name of 1 to 32 characters (A-Z a-z 0-9 . _ -) and a space".into());
+        return Err(
+            "it must start with a name of 1 to 32 characters (A-Z a-z 0-9 . _ -) and a space"
+                .into(),
+        );
     }
     if prefix.is_empty() {
         return Err("there is no prefix after the name; for all keys, write *".into());
     }
     if exact.is_none() {
         if let Some(why) = ambiguity(prefix) {
-            return Err(format!("{why}. To use a prefix exactly as it is written, write `NAME:exact PREFIX`"));
+            return Err(format!(
+                "{why}. To use a prefix exactly as it is written, write `NAME:exact PREFIX`"
+            ));
         }
         prefix = prefix.strip_suffix(b"*").unwrap_or(prefix);
     }
     if prefix.len() > KEY_BYTES_MAX {
-        return Err(format!("a prefix must have 1 to {KEY_BYTES_MAX} bytes (got {})", prefix.len()));
+        return Err(format!(
+            "a prefix must have 1 to {KEY_BYTES_MAX} bytes (got {})",
+            prefix.len()
+        ));
     }
     Ok((String::from_utf8_lossy(name).into(), prefix))
 }
 
 /// Return the reason why a prefix could mean two things, if there is one.
 fn ambiguity(prefix: &[u8]) -> Option<&'static str> {
-    let Ok(text) = std::str::from_utf8(prefix) else { return Some("it is not valid UTF-8; save the file as UTF-8") };
+    let Ok(text) = std::str::from_utf8(prefix) else {
+        return Some("it is not valid UTF-8; save the file as UTF-8");
+    };
     let text = text.replace('\t', " ");
     let checks = [
-        (text.contains(is_invisible), "it contains an invisible character, such as a no-break space; remove it"),
-        (text.ends_with(' '), "there is a space or tab after the prefix; remove it"),
+        (
+            text.contains(is_invisible),
+            "it contains an invisible character, such as a no-break space; remove it",
+        ),
+        (
+            text.ends_with(' '),
+            "there is a space or tab after the prefix; remove it",
+        ),
         (
             text.starts_with('#') || [" #", " //", " ;"].iter().any(|mark| text.contains(mark)),
             "it seems to end with a comment; put the comment on a line that starts with `# `",
@@ -194,10 +285,18 @@ fn ambiguity(prefix: &[u8]) -> Option<&'static str> {
             text.starts_with(|letter| matches!(letter, '"' | '\'' | '`' | '\u{2018}'..='\u{201F}')),
             "the prefix is in quotes; remove them",
         ),
-        (text.contains([' ', ',']), "a secret has only one prefix, without spaces or commas"),
-        (prefix[..prefix.len() - 1].contains(&b'*'), "a * can only stand alone, or once at the end of a prefix"),
+        (
+            text.contains([' ', ',']),
+            "a secret has only one prefix, without spaces or commas",
+        ),
+        (
+            prefix[..prefix.len() - 1].contains(&b'*'),
+            "a * can only stand alone, or once at the end of a prefix",
+        ),
     ];
-    checks.into_iter().find_map(|(applies, why)| applies.then_some(why))
+    checks
+        .into_iter()
+        .find_map(|(applies, why)| applies.then_some(why))
 }
 
 #[cfg(test)]
@@ -208,10 +307,20 @@ mod tests {
     fn the_shared_access_files() {
         for case in cases::read("access-files.txt") {
             let outcome = super::parse(&unhex(&case[1]));
-            let outcome = outcome.map(|rules| rules.into_iter().map(|it| (it.name, it.prefix)).collect::<Vec<_>>());
+            let outcome = outcome.map(|rules| {
+                rules
+                    .into_iter()
+                    .map(|it| (it.name, it.prefix))
+                    .collect::<Vec<_>>()
+            });
             if case[2] == "ok" {
                 let rules = case[3].split(',').filter_map(|rule| rule.split_once('='));
-                assert_eq!(outcome, Ok(rules.map(|(name, hex)| (name.into(), unhex(hex))).collect()), "{}", case[0]);
+                assert_eq!(
+                    outcome,
+                    Ok(rules.map(|(name, hex)| (name.into(), unhex(hex))).collect()),
+                    "{}",
+                    case[0]
+                );
                 continue;
             }
             let wording = match case[4].as_str() {

@@ -23,13 +23,33 @@ pub struct AdminSettings {
 
 impl AdminSettings {
     pub fn load(given: &Given, tls_warnings: Sender<String>) -> Checked<Self> {
-        let (listen, secret_file) = (given.addresses("admin-listen")?, given.path("admin-secret-file")?);
-        let found = load_secrets(given, "admin-secret-file", ADMIN_SECRET_VARIABLE, &given.admin_secret)?;
-        let called =
-            if secret_file.is_some() { given.called("admin-secret-file") } else { ADMIN_SECRET_VARIABLE.into() };
+        let (listen, secret_file) = (
+            given.addresses("admin-listen")?,
+            given.path("admin-secret-file")?,
+        );
+        let found = load_secrets(
+            given,
+            "admin-secret-file",
+            ADMIN_SECRET_VARIABLE,
+            &given.admin_secret,
+        )?;
+        let called = if secret_file.is_some() {
+            given.called("admin-secret-file")
+        } else {
+            ADMIN_SECRET_VARIABLE.into()
+        };
         let secrets = fit_for_headers(found).map_err(|why| format!("{called}: {why}"))?;
-        let tls = if listen.is_empty() { None } else { tls_files(given, "admin-", tls_warnings)? };
-        let settings = AdminSettings { listen, secret_file, secrets, tls };
+        let tls = if listen.is_empty() {
+            None
+        } else {
+            tls_files(given, "admin-", tls_warnings)?
+        };
+        let settings = AdminSettings {
+            listen,
+            secret_file,
+            secrets,
+            tls,
+        };
         settings.check_reachable(given)?;
         Ok(settings)
     }
@@ -39,7 +59,9 @@ impl AdminSettings {
     }
 
     fn check_reachable(&self, given: &Given) -> Checked<()> {
-        let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else { return Ok(()) };
+        let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else {
+            return Ok(());
+        };
         let needs = [
             self.tls.is_none().then_some("TLS (--admin-tls-cert, --admin-tls-key)"),
             (!self.authenticates()).then_some(
@@ -47,27 +69,44 @@ impl AdminSettings {
                  end tickets",
             ),
         ];
-        let needs = needs.into_iter().flatten().collect::<Vec<_>>().join("; and ");
+        let needs = needs
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join("; and ");
         if needs.is_empty() {
             return Ok(());
         }
         let called = given.called("admin-listen");
-        Err(wrong!("{called} {exposed}: other machines may connect, so the server needs {needs}"))
+        Err(wrong!(
+            "{called} {exposed}: other machines may connect, so the server needs {needs}"
+        ))
     }
 
     pub fn warnings(&self, given: &Given, has_console: bool) -> Vec<String> {
         if self.listen.is_empty() {
-            let unused =
-                |name, why| given.has(name).then(|| format!("{} has no effect, because {why}", given.called(name)));
-            let secret = unused("admin-secret-file", "--admin-listen and the console are off").filter(|_| !has_console);
+            let unused = |name, why| {
+                given
+                    .has(name)
+                    .then(|| format!("{} has no effect, because {why}", given.called(name)))
+            };
+            let secret = unused(
+                "admin-secret-file",
+                "--admin-listen and the console are off",
+            )
+            .filter(|_| !has_console);
             let tls = ["admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"]
                 .map(|it| unused(it, "--admin-listen is off"));
             return [secret].into_iter().chain(tls).flatten().collect();
         }
         let is_open = given.has("access-file") && !self.authenticates();
-        let open = self.listen.iter().filter(|address| is_open && !address.is_unix());
+        let open = self
+            .listen
+            .iter()
+            .filter(|address| is_open && !address.is_unix());
         let problem = "every user of this machine can list and release all teams' tickets";
-        open.map(|address| format!("{problem} through {address}; set --admin-secret-file")).collect()
+        open.map(|address| format!("{problem} through {address}; set --admin-secret-file"))
+            .collect()
     }
 }
 

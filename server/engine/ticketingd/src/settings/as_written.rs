@@ -14,14 +14,18 @@ pub fn variable_name(written: &str) -> &str {
 }
 
 pub fn is_quoted(text: &str) -> bool {
-    text.len() > 1 && ['"', '\''].iter().any(|&it| text.starts_with(it) && text.ends_with(it))
+    text.len() > 1
+        && ['"', '\'']
+            .iter()
+            .any(|&it| text.starts_with(it) && text.ends_with(it))
 }
 
 /// Whether a value has quotes or a comment, which a shell would drop but Docker passes on.
 pub fn is_wrapped(text: &str) -> bool {
     let starts_comment = |(at, _)| {
         let (before, after) = (&text[..at], &text[at + 1..]);
-        before.ends_with(char::is_whitespace) && (after.starts_with(char::is_whitespace) || !after.contains('/'))
+        before.ends_with(char::is_whitespace)
+            && (after.starts_with(char::is_whitespace) || !after.contains('/'))
     };
     is_quoted(text) || text.match_indices('#').any(starts_comment)
 }
@@ -32,12 +36,21 @@ pub fn is_wrapped(text: &str) -> bool {
 /// the whole path is `~` or `$NAME`.
 pub fn check_expanded(path: &str) -> Result<(), String> {
     let is_slip = |word: &Range<usize>| match path[word.end..].find('/') {
-        Some(slash) => Path::new(&path[..word.end + slash]).symlink_metadata().is_err(),
+        Some(slash) => Path::new(&path[..word.end + slash])
+            .symlink_metadata()
+            .is_err(),
         None => word.len() == path.len() && Path::new(path).symlink_metadata().is_err(),
     };
-    let Some(word) = shell_words(path).find(is_slip) else { return Ok(()) };
-    let advice = expanded(path).map_or("write the full path".into(), |real| format!("the real path is {real:?}"));
-    Err(format!("nothing expanded {} in {path:?}; {advice}", &path[word]))
+    let Some(word) = shell_words(path).find(is_slip) else {
+        return Ok(());
+    };
+    let advice = expanded(path).map_or("write the full path".into(), |real| {
+        format!("the real path is {real:?}")
+    });
+    Err(format!(
+        "nothing expanded {} in {path:?}; {advice}",
+        &path[word]
+    ))
 }
 
 /// Find a leading `~`, and each `$NAME` or `${NAME}`.
@@ -47,18 +60,26 @@ fn shell_words(path: &str) -> impl Iterator<Item = Range<usize>> + '_ {
         let name = &path[at + 1 + braces..];
         let rest = name.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
         let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_');
-        (is_name && (braces == 0 || rest.starts_with('}'))).then(|| at..path.len() - rest.len() + braces)
+        (is_name && (braces == 0 || rest.starts_with('}')))
+            .then(|| at..path.len() - rest.len() + braces)
     });
-    (path == "~" || path.starts_with("~/")).then_some(0..1).into_iter().chain(variables)
+    (path == "~" || path.starts_with("~/"))
+        .then_some(0..1)
+        .into_iter()
+        .chain(variables)
 }
 
 /// Return a path as a shell would expand it, if that is known.
 fn expanded(path: &str) -> Option<String> {
     let (mut real, mut done) = (String::new(), 0);
     for word in shell_words(path) {
-        let name = path[word.clone()].trim_matches(['$', '{', '}']).replace('~', "HOME");
+        let name = path[word.clone()]
+            .trim_matches(['$', '{', '}'])
+            .replace('~', "HOME");
         // A variable that doesn't name a directory may hold a secret.
-        let folder = std::env::var(name).ok().filter(|value| Path::new(value).is_dir())?;
+        let folder = std::env::var(name)
+            .ok()
+            .filter(|value| Path::new(value).is_dir())?;
         real = real + &path[done..word.start] + &folder;
         done = word.end;
     }
@@ -67,13 +88,19 @@ fn expanded(path: &str) -> Option<String> {
 
 /// Return the shell word that started this program, which may not be on the PATH.
 pub fn program() -> String {
-    std::env::args_os().next().map_or("ticketingd".into(), |word| for_shell(word.as_ref()))
+    std::env::args_os()
+        .next()
+        .map_or("ticketingd".into(), |word| for_shell(word.as_ref()))
 }
 
 /// Return a path as one word for a shell.
 pub fn for_shell(path: &std::path::Path) -> String {
     let text = path.to_string_lossy();
-    if !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "@%+=:,./-_".contains(letter)) {
+    if !text.is_empty()
+        && text
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || "@%+=:,./-_".contains(letter))
+    {
         return text.into();
     }
     format!("'{}'", text.replace('\'', r#"'"'"'"#))

@@ -42,9 +42,14 @@ pub struct ClusterSettings {
 impl ClusterSettings {
     /// Return None if the server isn't part of a cluster.
     pub fn load(given: &Given, tls_warnings: Sender<String>) -> Checked<Option<Self>> {
-        let given_slot = given.has("slot").then(|| given.number("slot")).transpose()?;
+        let given_slot = given
+            .has("slot")
+            .then(|| given.number("slot"))
+            .transpose()?;
         if !given.has("cluster") {
-            let Some(name) = ONLY_IN_CLUSTERS.into_iter().find(|name| given.has(name)) else { return Ok(None) };
+            let Some(name) = ONLY_IN_CLUSTERS.into_iter().find(|name| given.has(name)) else {
+                return Ok(None);
+            };
             let (called, (text, _)) = (given.called(name), given.text(name));
             return Err(wrong!(
                 "{called} has no effect without --cluster (got {text:?}); set --cluster too, or remove it"
@@ -54,7 +59,9 @@ impl ClusterSettings {
         let slot = slot(given, given_slot, peers.len())?;
         if !given.has("data-dir") {
             let called = given.called("cluster");
-            return Err(wrong!("{called} also needs --data-dir, because a node must remember what it has promised"));
+            return Err(wrong!(
+                "{called} also needs --data-dir, because a node must remember what it has promised"
+            ));
         }
         if given.has("advertise") {
             clients[slot] = given.addresses("advertise")?.remove(0);
@@ -68,7 +75,12 @@ impl ClusterSettings {
             peers,
             clients,
             secret_file: given.path("cluster-secret-file")?,
-            secrets: load_secrets(given, "cluster-secret-file", CLUSTER_SECRET_VARIABLE, &given.cluster_secret)?,
+            secrets: load_secrets(
+                given,
+                "cluster-secret-file",
+                CLUSTER_SECRET_VARIABLE,
+                &given.cluster_secret,
+            )?,
             tls: tls_files(given, "peer-", tls_warnings)?,
             relays: given.number("relay")? == 0,
         };
@@ -92,9 +104,16 @@ impl ClusterSettings {
     pub fn protection(&self, client_secrets: &[Secret], client_tls: Option<&TlsFiles>) -> u8 {
         match (client_tls, &self.tls) {
             // Without a secret, a server trusts whoever can reach its port, and a relay would widen that.
-            _ if !self.relays || self.secrets.is_empty() || client_secrets.is_empty() => PROTECTION_NO_RELAYS,
+            _ if !self.relays || self.secrets.is_empty() || client_secrets.is_empty() => {
+                PROTECTION_NO_RELAYS
+            }
             (None, None) => PROTECTION_SECRET,
-            (Some(TlsFiles { client_ca: None, .. }), Some(_)) => PROTECTION_TLS,
+            (
+                Some(TlsFiles {
+                    client_ca: None, ..
+                }),
+                Some(_),
+            ) => PROTECTION_TLS,
             (Some(_), Some(_)) => PROTECTION_CERTIFICATE,
             // A relay must be as private as a client's own connection, and cost no more memory than two.
             _ => PROTECTION_NO_RELAYS,
@@ -107,20 +126,34 @@ impl ClusterSettings {
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        let weak = secrets::weak(&self.secrets).into_iter().map(|warning| format!("cluster secrets: {warning}"));
+        let weak = secrets::weak(&self.secrets)
+            .into_iter()
+            .map(|warning| format!("cluster secrets: {warning}"));
         let is_plain = self.tls.is_none() && !self.peers.iter().all(Address::is_local);
         let plain = "the nodes' connections to each other are not encrypted, because there is no --peer-tls-cert";
-        weak.chain(public_file(&self.secret_file)).chain(is_plain.then(|| plain.into())).collect()
+        weak.chain(public_file(&self.secret_file))
+            .chain(is_plain.then(|| plain.into()))
+            .collect()
     }
 }
 
 /// Return each node's address for other nodes and for clients.
 fn nodes(given: &Given) -> Checked<Vec<(Address, Address)>> {
-    let (nodes, called, (text, _)) = (given.nodes()?, given.called("cluster"), given.text("cluster"));
+    let (nodes, called, (text, _)) = (
+        given.nodes()?,
+        given.called("cluster"),
+        given.text("cluster"),
+    );
     let count = nodes.len();
     if count != 3 && count != 5 {
-        let why = if count < 5 { "; 2 or 4 nodes don't survive more failures than 1 or 3" } else { "" };
-        return Err(wrong!("{called} must have 3 or 5 nodes (got {count} in {text:?}){why}{EXAMPLE}"));
+        let why = if count < 5 {
+            "; 2 or 4 nodes don't survive more failures than 1 or 3"
+        } else {
+            ""
+        };
+        return Err(wrong!(
+            "{called} must have 3 or 5 nodes (got {count} in {text:?}){why}{EXAMPLE}"
+        ));
     }
     let all = Vec::from_iter(nodes.iter().flat_map(|(peer, client)| [peer, client]));
     let usage = |at: usize| format!("slot {} for {}", at / 2, ["peers", "clients"][at % 2]);
@@ -139,10 +172,13 @@ fn nodes(given: &Given) -> Checked<Vec<(Address, Address)>> {
 fn slot(given: &Given, slot: Option<u64>, slots: usize) -> Checked<usize> {
     let (last, called) = (slots - 1, given.called("slot"));
     match slot {
-        None => {
-            Err(wrong!("{} also needs --slot, this node's position in it, from 0 to {last}", given.called("cluster")))
-        }
+        None => Err(wrong!(
+            "{} also needs --slot, this node's position in it, from 0 to {last}",
+            given.called("cluster")
+        )),
         Some(slot) if slot < slots as u64 => Ok(slot as usize),
-        Some(slot) => Err(wrong!("{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})")),
+        Some(slot) => Err(wrong!(
+            "{called} must be 0 to {last}, because --cluster has {slots} nodes (got {slot})"
+        )),
     }
 }

@@ -13,10 +13,21 @@ const LOG_BYTES: u64 = 64 * MIB;
 pub fn warning(path: &Path, limits: &Limits) -> Option<String> {
     let snapshot = KEY_BYTES as u64 * limits.held_keys + WAITING_SET_BYTES as u64 * limits.waiters;
     let least = 2 * (snapshot + COST_BYTES as u64 * limits.connections) + LOG_BYTES;
-    let disk = Path::new(".").join(path).ancestors().find_map(|up| rustix::fs::statvfs(up).ok())?;
-    let files = path.read_dir().into_iter().flatten().flatten().filter_map(|entry| entry.metadata().ok());
+    let disk = Path::new(".")
+        .join(path)
+        .ancestors()
+        .find_map(|up| rustix::fs::statvfs(up).ok())?;
+    let files = path
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| entry.metadata().ok());
     let used = files.filter(|it| it.is_file()).map(|it| it.len()).sum();
-    let room = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_add(used);
+    let room = disk
+        .f_bavail
+        .saturating_mul(disk.f_frsize)
+        .saturating_add(used);
     (disk.f_blocks > 0 && room < least).then(|| {
         format!(
             "the disk has {} MiB for {}, but the limits need at least {} MiB, and a table that outgrows its disk \

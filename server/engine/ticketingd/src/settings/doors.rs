@@ -23,12 +23,20 @@ impl Door {
 
     /// Return the name of the setting for the file of secrets.
     pub fn setting(self) -> &'static str {
-        ["admin-secret-file", "http-token-file", "cluster-secret-file"][self as usize]
+        [
+            "admin-secret-file",
+            "http-token-file",
+            "cluster-secret-file",
+        ][self as usize]
     }
 
     /// Return what messages call the door.
     pub fn name(self) -> &'static str {
-        ["administration", "/status and the console", "the port for other nodes"][self as usize]
+        [
+            "administration",
+            "/status and the console",
+            "the port for other nodes",
+        ][self as usize]
     }
 
     pub fn read(self, path: &Path) -> Checked<Vec<Secret>> {

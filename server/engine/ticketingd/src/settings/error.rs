@@ -31,28 +31,44 @@ pub(crate) use wrong;
 impl SettingsError {
     /// Return the error for a file that can't be read. Its text follows the file's name.
     pub fn unreadable(path: &Path, error: &io::Error) -> Self {
-        let cause = if lacks_descriptors(error) { Cause::FewDescriptors } else { Cause::Unreadable };
-        SettingsError { text: unreadable(path, error), cause }
+        let cause = if lacks_descriptors(error) {
+            Cause::FewDescriptors
+        } else {
+            Cause::Unreadable
+        };
+        SettingsError {
+            text: unreadable(path, error),
+            cause,
+        }
     }
 
     /// Put lines that may explain the error before it.
     pub fn after(self, mut lines: Vec<String>) -> Self {
         lines.push(self.text);
-        SettingsError { text: lines.join("\n"), cause: self.cause }
+        SettingsError {
+            text: lines.join("\n"),
+            cause: self.cause,
+        }
     }
 
     /// Name the setting and its file. If the file could be read, `describe` words what is wrong with it.
     pub fn in_file(self, called: &str, path: &Path, describe: impl FnOnce(&str) -> String) -> Self {
         match self.cause {
             Cause::Wrong => describe(&self.text).into(),
-            cause => SettingsError { text: format!("{called}: {path:?} {self}"), cause },
+            cause => SettingsError {
+                text: format!("{called}: {path:?} {self}"),
+                cause,
+            },
         }
     }
 }
 
 impl From<String> for SettingsError {
     fn from(text: String) -> Self {
-        SettingsError { text, cause: Cause::Wrong }
+        SettingsError {
+            text,
+            cause: Cause::Wrong,
+        }
     }
 }
 
@@ -75,7 +91,15 @@ impl From<SettingsError> for Failure {
 fn only_the_cause_makes_a_shortage() {
     let exit_code = |path: &str, number| {
         let error = SettingsError::unreadable(path.as_ref(), &io::Error::from_raw_os_error(number));
-        Failure::from(error.in_file("--secret-file", path.as_ref(), str::to_owned)).into_exit().0
+        Failure::from(error.in_file("--secret-file", path.as_ref(), str::to_owned))
+            .into_exit()
+            .0
     };
-    assert_eq!([exit_code("secrets", 24), exit_code("Too many open files", 2)], [6, 2]);
+    assert_eq!(
+        [
+            exit_code("secrets", 24),
+            exit_code("Too many open files", 2)
+        ],
+        [6, 2]
+    );
 }

@@ -14,7 +14,10 @@ pub type Parsed<T> = Result<T, String>;
 pub fn read(path: &Path) -> Checked<Vec<u8>> {
     let mut content = Vec::new();
     let file = std::fs::File::open(path);
-    match file.and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut content)) {
+    match file.and_then(|file| {
+        file.take(FILE_BYTES_MAX as u64 + 1)
+            .read_to_end(&mut content)
+    }) {
         Err(error) => Err(SettingsError::unreadable(path, &error)),
         Ok(bytes) if bytes > FILE_BYTES_MAX => Err(wrong!("it is larger than 1 MiB")),
         Ok(_) => Ok(content),
@@ -23,13 +26,18 @@ pub fn read(path: &Path) -> Checked<Vec<u8>> {
 
 /// Return the error for a setting whose file is refused. `holds` describes the right contents.
 pub fn refusal(called: &str, path: &Path, holds: &str, error: SettingsError) -> SettingsError {
-    error.in_file(called, path, |why| format!("{called} must be a file with {holds} (got {path:?}: {why})"))
+    error.in_file(called, path, |why| {
+        format!("{called} must be a file with {holds} (got {path:?}: {why})")
+    })
 }
 
 /// Return a file's lines in UTF-8, with their numbers.
 pub fn split(content: &[u8]) -> Parsed<Vec<(usize, Vec<u8>)>> {
-    let content = decode(content).ok_or("it starts like UTF-16, but is not valid UTF-16; save it as UTF-8")?;
-    let lines = content.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+    let content = decode(content)
+        .ok_or("it starts like UTF-16, but is not valid UTF-16; save it as UTF-8")?;
+    let lines = content
+        .split(|byte| *byte == b'\n')
+        .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let numbered = (1..).zip(lines.flat_map(|line| line.split(|byte| *byte == b'\r')));
     let checked = numbered.map(|(number, line)| match line.contains(&0) {
         true => {
@@ -46,13 +54,19 @@ fn decode(content: &[u8]) -> Option<Vec<u8>> {
         [0xFE, 0xFF, rest @ ..] => (rest, u16::from_be_bytes),
         [0xEF, 0xBB, 0xBF, rest @ ..] | rest => return Some(rest.to_vec()),
     };
-    let units: Option<Vec<u16>> = rest.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
+    let units: Option<Vec<u16>> = rest
+        .chunks(2)
+        .map(|pair| pair.try_into().ok().map(unit))
+        .collect();
     String::from_utf16(&units?).ok().map(String::into_bytes)
 }
 
 /// Return the text without any of these bytes at its start.
 pub fn skip<'a>(text: &'a [u8], leading: &[u8]) -> &'a [u8] {
-    &text[text.iter().take_while(|byte| leading.contains(byte)).count()..]
+    &text[text
+        .iter()
+        .take_while(|byte| leading.contains(byte))
+        .count()..]
 }
 
 /// Split the text at the first of these bytes.
@@ -62,7 +76,10 @@ pub fn cut<'a>(text: &'a [u8], separators: &[u8]) -> (&'a [u8], Option<&'a [u8]>
 }
 
 pub fn is_name(name: &[u8]) -> bool {
-    (1..=32).contains(&name.len()) && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
+    (1..=32).contains(&name.len())
+        && name
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
 }
 
 pub fn is_invisible(letter: char) -> bool {
@@ -76,21 +93,34 @@ pub fn is_invisible(letter: char) -> bool {
 #[cfg(test)]
 pub mod cases {
     pub fn unhex(text: &str) -> Vec<u8> {
-        (0..text.len() / 2).map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).expect("hex")).collect()
+        (0..text.len() / 2)
+            .map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).expect("hex"))
+            .collect()
     }
 
     /// Return the fields of each case in a file of `spec/`.
     pub fn read(name: &str) -> Vec<Vec<String>> {
-        let text = std::fs::read_to_string(format!("{}/../../../spec/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-        let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let cases: Vec<_> = lines.map(|line| line.split('\t').map(String::from).collect()).collect();
+        let text = std::fs::read_to_string(format!(
+            "{}/../../../spec/{name}",
+            env!("CARGO_MANIFEST_DIR")
+        ))
+        .unwrap();
+        let lines = text
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let cases: Vec<_> = lines
+            .map(|line| line.split('\t').map(String::from).collect())
+            .collect();
         assert!(cases.len() > 50);
         cases
     }
 
     /// Whether a message names this line, or no line if `line` is 0, and contains the wording.
     pub fn says(why: &str, line: &str, wording: &str) -> bool {
-        let named = why.strip_prefix("line ").and_then(|rest| rest.split(':').next()).unwrap_or("0");
+        let named = why
+            .strip_prefix("line ")
+            .and_then(|rest| rest.split(':').next())
+            .unwrap_or("0");
         named == line && why.to_lowercase().contains(wording)
     }
 }

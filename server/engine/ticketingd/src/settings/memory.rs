@@ -56,62 +56,109 @@ impl Budget {
         let unsent_bytes = limits.connections * limits.unsent_bytes;
         let mut claims = claims(given, limits);
         let Some(max_bytes) = max_bytes(given)? else {
-            let worst_bytes = BASE_BYTES + unsent_bytes + claims.iter().map(Claim::bytes).sum::<u64>();
-            return Ok(Budget { worst_bytes, ..Budget::default() });
+            let worst_bytes =
+                BASE_BYTES + unsent_bytes + claims.iter().map(Claim::bytes).sum::<u64>();
+            return Ok(Budget {
+                worst_bytes,
+                ..Budget::default()
+            });
         };
         let buffered_bytes = (max_bytes - BASE_BYTES) / 8;
         let room = 7 * buffered_bytes;
         let set = || claims.iter().filter(|claim| claim.is_set);
-        let least_left = if claims.iter().all(|claim| claim.is_set) { 0 } else { room / 8 };
-        let left = room.checked_sub(set().map(Claim::bytes).sum()).filter(|&left| left >= least_left);
+        let least_left = if claims.iter().all(|claim| claim.is_set) {
+            0
+        } else {
+            room / 8
+        };
+        let left = room
+            .checked_sub(set().map(Claim::bytes).sum())
+            .filter(|&left| left >= least_left);
         let conflict = left.is_none().then(|| {
-            let flags: Vec<_> = set().map(|claim| format!("{} {}", given.called(claim.name), claim.limit)).collect();
-            let (them, size) = (if flags.len() == 1 { "it" } else { "them" }, show_size(max_bytes));
+            let flags: Vec<_> = set()
+                .map(|claim| format!("{} {}", given.called(claim.name), claim.limit))
+                .collect();
+            let (them, size) = (
+                if flags.len() == 1 { "it" } else { "them" },
+                show_size(max_bytes),
+            );
             let advice = format!("lower {them}, or raise --max-memory");
-            format!("{} could need more memory than --max-memory {size} allows; {advice}", flags.join(" and "))
+            format!(
+                "{} could need more memory than --max-memory {size} allows; {advice}",
+                flags.join(" and ")
+            )
         });
         let derived = match left {
             Some(left) => share(left, claims.iter().filter(|claim| !claim.is_set).collect()),
             None => {
                 let mut defaults = super::limits(&Given::default())?;
-                let derived = share(room, self::claims(given, &mut defaults).iter().take(3).collect());
-                derived.into_iter().filter(|(name, _)| !given.has(name)).collect()
+                let derived = share(
+                    room,
+                    self::claims(given, &mut defaults).iter().take(3).collect(),
+                );
+                derived
+                    .into_iter()
+                    .filter(|(name, _)| !given.has(name))
+                    .collect()
             }
         };
         for &(name, limit) in &derived {
-            claims.iter_mut().filter(|claim| claim.name == name).for_each(|claim| *claim.limit = limit);
+            claims
+                .iter_mut()
+                .filter(|claim| claim.name == name)
+                .for_each(|claim| *claim.limit = limit);
         }
         if !given.has("max-handshakes") {
             limits.handshakes = limits.connections;
         }
         limits.buffered_bytes = Some(buffered_bytes);
-        Ok(Budget { max_bytes: Some(max_bytes), derived, worst_bytes: 0, conflict })
+        Ok(Budget {
+            max_bytes: Some(max_bytes),
+            derived,
+            worst_bytes: 0,
+            conflict,
+        })
     }
 
     /// Return the warnings. `allowed` is the system's limit on the memory of this process, and its source.
     pub fn warnings(&self, allowed: Option<(u64, &str)>) -> Vec<String> {
         let needed = self.max_bytes.unwrap_or(self.worst_bytes);
-        let above = allowed.filter(|&(bytes, _)| bytes < needed).map(|(bytes, source)| {
-            let (size, rounded) = (show_size(bytes), needed.next_multiple_of(if needed > GIB { GIB } else { MIB }));
-            let problem = match self.max_bytes {
-                Some(max_bytes) => format!("--max-memory is {}", show_size(max_bytes)),
-                None => format!("clients could make the server use {}", show_size(rounded)),
-            };
-            let advice = match bytes {
-                LEAST_BYTES.. => format!("set --max-memory {size}"),
-                _ => format!("allow at least {0}, and set --max-memory {0}", show_size(LEAST_BYTES)),
-            };
-            format!("{problem}, but {source} allows only {size}; {advice}")
-        });
+        let above = allowed
+            .filter(|&(bytes, _)| bytes < needed)
+            .map(|(bytes, source)| {
+                let (size, rounded) = (
+                    show_size(bytes),
+                    needed.next_multiple_of(if needed > GIB { GIB } else { MIB }),
+                );
+                let problem = match self.max_bytes {
+                    Some(max_bytes) => format!("--max-memory is {}", show_size(max_bytes)),
+                    None => format!("clients could make the server use {}", show_size(rounded)),
+                };
+                let advice = match bytes {
+                    LEAST_BYTES.. => format!("set --max-memory {size}"),
+                    _ => format!(
+                        "allow at least {0}, and set --max-memory {0}",
+                        show_size(LEAST_BYTES)
+                    ),
+                };
+                format!("{problem}, but {source} allows only {size}; {advice}")
+            });
         above.into_iter().chain(self.conflict.clone()).collect()
     }
 }
 
 fn max_bytes(given: &Given) -> Checked<Option<u64>> {
-    match given.has("max-memory").then(|| given.number("max-memory")).transpose()? {
+    match given
+        .has("max-memory")
+        .then(|| given.number("max-memory"))
+        .transpose()?
+    {
         Some(bytes @ ..LEAST_BYTES) => {
             let (called, (text, _)) = (given.called("max-memory"), given.text("max-memory"));
-            Err(wrong!("{called} must be at least {} (got {text:?}, which is {bytes} bytes)", show_size(LEAST_BYTES)))
+            Err(wrong!(
+                "{called} must be at least {} (got {text:?}, which is {bytes} bytes)",
+                show_size(LEAST_BYTES)
+            ))
         }
         // No machine has more, and the arithmetic can't overflow.
         bytes => Ok(bytes.map(|bytes| bytes.min(1 << 60))),
@@ -120,16 +167,53 @@ fn max_bytes(given: &Given) -> Checked<Option<u64>> {
 
 /// Return the claims of connections, waiters and held keys, and that of handshakes if they have their own limit.
 fn claims<'a>(given: &Given, limits: &'a mut Limits) -> Vec<Claim<'a>> {
-    let claim = |name, limit, cost_bytes, weight| Claim { name, limit, cost_bytes, weight, is_set: given.has(name) };
+    let claim = |name, limit, cost_bytes, weight| Claim {
+        name,
+        limit,
+        cost_bytes,
+        weight,
+        is_set: given.has(name),
+    };
     let tls_bytes = if given.has("tls-cert") { TLS_BYTES } else { 0 };
-    let handshakes = claim("max-handshakes", &mut limits.handshakes, HANDSHAKE_BYTES + tls_bytes, 0);
-    let connection_bytes = CONNECTION_BYTES + tls_bytes + if handshakes.is_set { 0 } else { handshakes.cost_bytes };
-    let in_table =
-        |bytes, in_snapshot| if given.has("data-dir") { 2 * bytes + SNAPSHOT_COPIES * in_snapshot } else { bytes };
+    let handshakes = claim(
+        "max-handshakes",
+        &mut limits.handshakes,
+        HANDSHAKE_BYTES + tls_bytes,
+        0,
+    );
+    let connection_bytes = CONNECTION_BYTES
+        + tls_bytes
+        + if handshakes.is_set {
+            0
+        } else {
+            handshakes.cost_bytes
+        };
+    let in_table = |bytes, in_snapshot| {
+        if given.has("data-dir") {
+            2 * bytes + SNAPSHOT_COPIES * in_snapshot
+        } else {
+            bytes
+        }
+    };
     let mut claims = vec![
-        claim("max-connections", &mut limits.connections, connection_bytes, 3),
-        claim("max-waiters", &mut limits.waiters, in_table(WAITER_BYTES, WAITER_SNAPSHOT_BYTES), 4),
-        claim("max-held-keys", &mut limits.held_keys, in_table(HELD_KEY_BYTES, HELD_KEY_SNAPSHOT_BYTES), 4),
+        claim(
+            "max-connections",
+            &mut limits.connections,
+            connection_bytes,
+            3,
+        ),
+        claim(
+            "max-waiters",
+            &mut limits.waiters,
+            in_table(WAITER_BYTES, WAITER_SNAPSHOT_BYTES),
+            4,
+        ),
+        claim(
+            "max-held-keys",
+            &mut limits.held_keys,
+            in_table(HELD_KEY_BYTES, HELD_KEY_SNAPSHOT_BYTES),
+            4,
+        ),
     ];
     claims.extend(handshakes.is_set.then_some(handshakes));
     claims
@@ -145,7 +229,10 @@ fn share(mut room: u64, mut claims: Vec<&Claim>) -> Vec<(&'static str, u64)> {
         (room, weights) = (room - bytes, weights - claim.weight);
         let limit = (bytes / claim.cost_bytes).max(1);
         // Two significant digits are easier to read.
-        (claim.name, limit - limit % 10_u64.pow(limit.ilog10().saturating_sub(1)))
+        (
+            claim.name,
+            limit - limit % 10_u64.pow(limit.ilog10().saturating_sub(1)),
+        )
     });
     limits.collect()
 }

@@ -43,7 +43,11 @@ use self::values::Address;
 fn limits(given: &Given) -> Checked<Limits> {
     Ok(Limits {
         connections: given.number("max-connections")?,
-        handshakes: given.number(if given.has("max-handshakes") { "max-handshakes" } else { "max-connections" })?,
+        handshakes: given.number(if given.has("max-handshakes") {
+            "max-handshakes"
+        } else {
+            "max-connections"
+        })?,
         waiters_per_key: given.number("max-waiters-per-key")?,
         waiters: given.number("max-waiters")?,
         held_keys: given.number("max-held-keys")?,
@@ -87,7 +91,9 @@ impl Settings {
         let admin = AdminSettings::load(given, warn.clone())?;
         let cluster = ClusterSettings::load(given, warn.clone())?;
         let status = StatusSettings::load(given)?;
-        let peer_secrets = cluster.as_ref().map_or(Vec::new(), |cluster| cluster.secrets.clone());
+        let peer_secrets = cluster
+            .as_ref()
+            .map_or(Vec::new(), |cluster| cluster.secrets.clone());
         let settings = Settings {
             listen: match &cluster {
                 Some(cluster) if !given.has("listen") => cluster.default_listen(given)?,
@@ -100,7 +106,14 @@ impl Settings {
             memory,
             logs_json: given.number("log-format")? == 1,
             log_level: Level::ALL[given.number("log-level")? as usize],
-            access: load_access(given, [admin.secrets.clone(), Vec::from_iter(status.token.clone()), peer_secrets])?,
+            access: load_access(
+                given,
+                [
+                    admin.secrets.clone(),
+                    Vec::from_iter(status.token.clone()),
+                    peer_secrets,
+                ],
+            )?,
             status,
             admin,
             cluster,
@@ -124,15 +137,26 @@ impl Settings {
     /// Return the file of secrets of each door that is in use and has one.
     pub fn door_files(&self) -> Vec<(Door, PathBuf)> {
         let files = [
-            self.admin.secret_file.clone().filter(|_| !self.admin.listen.is_empty() || self.status.has_console),
+            self.admin
+                .secret_file
+                .clone()
+                .filter(|_| !self.admin.listen.is_empty() || self.status.has_console),
             self.status.token_file.clone(),
-            self.cluster.as_ref().and_then(|cluster| cluster.secret_file.clone()),
+            self.cluster
+                .as_ref()
+                .and_then(|cluster| cluster.secret_file.clone()),
         ];
-        Door::ALL.into_iter().zip(files).filter_map(|(door, file)| Some((door, file?))).collect()
+        Door::ALL
+            .into_iter()
+            .zip(files)
+            .filter_map(|(door, file)| Some((door, file?)))
+            .collect()
     }
 
     fn check_reachable(&self, given: &Given) -> Checked<()> {
-        let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else { return Ok(()) };
+        let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else {
+            return Ok(());
+        };
         let needs = [
             self.access.secrets.is_empty().then_some(
                 "a secret (--secret-file), because anyone could take and release locks: `ticketingd secret` prints one",
@@ -142,11 +166,18 @@ impl Settings {
                  clients is safe, 0 grants at once. With --data-dir, a restart forgets nothing",
             ),
         ];
-        let needs = needs.into_iter().flatten().collect::<Vec<_>>().join("; and ");
+        let needs = needs
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join("; and ");
         if needs.is_empty() {
             return Ok(());
         }
-        Err(wrong!("{} {exposed}: other machines may connect, so the server needs {needs}", given.called("listen")))
+        Err(wrong!(
+            "{} {exposed}: other machines may connect, so the server needs {needs}",
+            given.called("listen")
+        ))
     }
 
     /// `allowed_memory` is the system's limit on the memory of this process, and its source.
@@ -156,7 +187,9 @@ impl Settings {
         found.extend(public_file(&self.access.secret_file));
         if self.tls.is_none() {
             let exposed = self.listen.iter().filter(|address| !address.is_local());
-            found.extend(exposed.map(|address| format!("other machines may reach {address}, which does not use TLS")));
+            found.extend(exposed.map(|address| {
+                format!("other machines may reach {address}, which does not use TLS")
+            }));
         } else if self.listen.iter().all(Address::is_unix) {
             found.push("--tls-cert has no effect, because --listen has no TCP address".into());
         }
@@ -172,7 +205,11 @@ impl Settings {
         found.extend(self.memory.warnings(allowed_memory));
         found.extend(self.data_dir.is_none().then(unused_data).flatten());
         #[cfg(unix)]
-        found.extend(self.data_dir.as_ref().and_then(|path| disk_size::warning(path, &self.limits)));
+        found.extend(
+            self.data_dir
+                .as_ref()
+                .and_then(|path| disk_size::warning(path, &self.limits)),
+        );
         [found, given.warnings.clone()].concat()
     }
 }
@@ -181,7 +218,12 @@ impl Settings {
 fn unused_data() -> Option<String> {
     let named = std::env::var_os("STATE_DIRECTORY").filter(|it| !it.is_empty())?;
     let mut folders = std::env::split_paths(&named).flat_map(|state| {
-        let inner = state.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+        let inner = state
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
         [state].into_iter().chain(inner)
     });
     let used = folders.find(|folder| folder.join(IDENTITY_FILE).exists())?;
@@ -195,14 +237,20 @@ fn unused_data() -> Option<String> {
 /// Return a warning if a file of secrets is open to all users.
 fn public_file(path: &Option<PathBuf>) -> Option<String> {
     let path = path.as_ref().filter(|path| permissions::is_public(path))?;
-    Some(format!("every user of this machine can read or write {}", path.display()))
+    Some(format!(
+        "every user of this machine can read or write {}",
+        path.display()
+    ))
 }
 
 /// Return the HTTP addresses. If clients get only free ports, HTTP gets one by default too.
 pub fn http_listen(given: &Given) -> Checked<Vec<Address>> {
     let mut tcp = given.addresses("listen")?;
     tcp.retain(|address| !address.is_unix());
-    if !given.has("http-listen") && !tcp.is_empty() && tcp.iter().all(|it| matches!(it, Address::Tcp(_, 0))) {
+    if !given.has("http-listen")
+        && !tcp.is_empty()
+        && tcp.iter().all(|it| matches!(it, Address::Tcp(_, 0)))
+    {
         return Ok(vec![Address::Tcp("127.0.0.1".into(), 0)]);
     }
     given.addresses("http-listen")
@@ -216,12 +264,18 @@ fn load_access(given: &Given, privileged: Privileged) -> Checked<Access> {
         rules: Vec::new(),
         privileged,
     };
-    let Some(path) = found.access_file.clone() else { return Ok(found) };
+    let Some(path) = found.access_file.clone() else {
+        return Ok(found);
+    };
     let called = given.called("access-file");
     if found.secrets.is_empty() {
-        return Err(wrong!("{called} gives keys to secrets, but the server has none; set --secret-file too"));
+        return Err(wrong!(
+            "{called} gives keys to secrets, but the server has none; set --secret-file too"
+        ));
     }
-    let named = |error: SettingsError| error.in_file(&called, &path, |why| format!("{called} {path:?}: {why}"));
+    let named = |error: SettingsError| {
+        error.in_file(&called, &path, |why| format!("{called} {path:?}: {why}"))
+    };
     found.rules = access::read(&path).map_err(named)?;
     let found = found.restricted().map_err(|why| named(why.into()))?;
     match found.without_rule() {
@@ -231,7 +285,12 @@ fn load_access(given: &Given, privileged: Privileged) -> Checked<Access> {
 }
 
 /// Return the secrets in the file that `setting` names, or the `value` of `variable`.
-fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> Checked<Vec<Secret>> {
+fn load_secrets(
+    given: &Given,
+    setting: &str,
+    variable: &str,
+    value: &[u8],
+) -> Checked<Vec<Secret>> {
     let (called, never_trimmed) = (given.called(setting), "and secrets are never trimmed");
     match (given.path(setting)?, value.last()) {
         (None, None) => Ok(Vec::new()),
@@ -250,19 +309,38 @@ fn load_secrets(given: &Given, setting: &str, variable: &str, value: &[u8]) -> C
     }
 }
 
-fn tls_files(given: &Given, prefix: &'static str, warnings: Sender<String>) -> Checked<Option<TlsFiles>> {
+fn tls_files(
+    given: &Given,
+    prefix: &'static str,
+    warnings: Sender<String>,
+) -> Checked<Option<TlsFiles>> {
     let names = ["cert", "key", tls::ca_part(prefix)].map(|part| format!("{prefix}tls-{part}"));
     let needed = &names[..if prefix == tls::PEER { 3 } else { 2 }];
-    let missing = Vec::from_iter(needed.iter().filter(|name| !given.has(name)).map(String::as_str));
-    match (given.path(&names[0])?, given.path(&names[1])?, given.path(&names[2])?) {
+    let missing = Vec::from_iter(
+        needed
+            .iter()
+            .filter(|name| !given.has(name))
+            .map(String::as_str),
+    );
+    match (
+        given.path(&names[0])?,
+        given.path(&names[1])?,
+        given.path(&names[2])?,
+    ) {
         (None, None, None) => Ok(None),
-        (Some(cert), Some(key), client_ca) if missing.is_empty() => {
-            Ok(Some(TlsFiles { prefix, cert, key, client_ca, warnings }))
-        }
+        (Some(cert), Some(key), client_ca) if missing.is_empty() => Ok(Some(TlsFiles {
+            prefix,
+            cert,
+            key,
+            client_ca,
+            warnings,
+        })),
         _ => {
             let (most, last) = needed.split_at(needed.len() - 1);
             let (most, last, missing) = (most.join(", --"), &last[0], missing.join(", --"));
-            Err(wrong!("TLS needs --{most} and --{last} together; missing: --{missing}"))
+            Err(wrong!(
+                "TLS needs --{most} and --{last} together; missing: --{missing}"
+            ))
         }
     }
 }
@@ -272,7 +350,11 @@ fn data_dir(given: &Given) -> Checked<Option<PathBuf>> {
         let (called, (text, _)) = (given.called("failover-grace"), given.text("failover-grace"));
         let refusal =
             wrong!("{called} has no effect without --data-dir (got {text:?}); set --data-dir too, or remove it");
-        return if given.has("failover-grace") { Err(refusal) } else { Ok(None) };
+        return if given.has("failover-grace") {
+            Err(refusal)
+        } else {
+            Ok(None)
+        };
     };
     let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
     let parent = absolute.parent().unwrap_or(&absolute);
@@ -280,21 +362,39 @@ fn data_dir(given: &Given) -> Checked<Option<PathBuf>> {
         Ok(found) if found.is_dir() => return Ok(Some(path)),
         Ok(_) => ("which is not a directory", None),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            return Err(wrong!("{}: {path:?} {}", given.called("data-dir"), unreadable(&path, &error)))
+            return Err(wrong!(
+                "{}: {path:?} {}",
+                given.called("data-dir"),
+                unreadable(&path, &error)
+            ))
         }
         Err(_) if parent.is_dir() => return Ok(Some(path)),
-        Err(_) => ("whose parent does not exist", parent.symlink_metadata().is_err().then(|| for_shell(parent))),
+        Err(_) => (
+            "whose parent does not exist",
+            parent
+                .symlink_metadata()
+                .is_err()
+                .then(|| for_shell(parent)),
+        ),
     };
-    let (called, hint) = (given.called("data-dir"), hint.map_or(String::new(), |it| format!("\n  try: mkdir -p {it}")));
+    let (called, hint) = (
+        given.called("data-dir"),
+        hint.map_or(String::new(), |it| format!("\n  try: mkdir -p {it}")),
+    );
     Err(wrong!("{called} must be a directory, or a new one in a directory that exists (got {path:?}, {problem}){hint}"))
 }
 
 fn ready_file(given: &Given) -> Checked<Option<PathBuf>> {
-    let Some(path) = given.path("ready-file")? else { return Ok(None) };
+    let Some(path) = given.path("ready-file")? else {
+        return Ok(None);
+    };
     let rule = match Path::new(".").join(&path).parent() {
         _ if path.is_dir() => "be a file, not a directory",
         Some(folder) if folder.is_dir() => return Ok(Some(path)),
         _ => "be in a directory that exists",
     };
-    Err(wrong!("{} must {rule} (got {path:?})", given.called("ready-file")))
+    Err(wrong!(
+        "{} must {rule} (got {path:?})",
+        given.called("ready-file")
+    ))
 }

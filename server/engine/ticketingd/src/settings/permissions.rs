@@ -12,23 +12,37 @@ use self::unix::{for_this_user, lacks_inodes, who_may_read};
 
 /// Return why a file can't be read, as the words that follow its name.
 pub fn unreadable(path: &Path, error: &io::Error) -> String {
-    let more = if error.kind() == ErrorKind::PermissionDenied { who_may_read(path) } else { String::new() };
+    let more = if error.kind() == ErrorKind::PermissionDenied {
+        who_may_read(path)
+    } else {
+        String::new()
+    };
     format!("can't be read: {}{more}", explain(error))
 }
 
 /// Return why a call in a data directory has failed, if access was refused or a link leads nowhere.
 pub fn directory_problem(path: &Path, error: &io::Error) -> Option<String> {
-    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
-        .then(|| directory_obstacle(path).unwrap_or_else(|| explain(error) + &for_this_user()))
-        .or_else(|| dangling_link(path))
+    matches!(
+        error.kind(),
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+    )
+    .then(|| directory_obstacle(path).unwrap_or_else(|| explain(error) + &for_this_user()))
+    .or_else(|| dangling_link(path))
 }
 
 /// Return the message for a path that leads through a link without a target.
 pub fn dangling_link(path: &Path) -> Option<String> {
     // A slash at the end would make the system follow the link.
-    let mut missing = path.components().as_path().ancestors().filter(|up| matches!(up.try_exists(), Ok(false)));
+    let mut missing = path
+        .components()
+        .as_path()
+        .ancestors()
+        .filter(|up| matches!(up.try_exists(), Ok(false)));
     let (link, target) = missing.find_map(|up| Some((up.display(), up.read_link().ok()?)))?;
-    Some(format!("{link} is a link to {}, which doesn't exist; mount its disk, or correct the link", target.display()))
+    Some(format!(
+        "{link} is a link to {}, which doesn't exist; mount its disk, or correct the link",
+        target.display()
+    ))
 }
 
 /// Return the words to add to an error that says "no space", if the disk at `path` has no room for another name.
@@ -86,13 +100,19 @@ mod unix {
     }
 
     pub fn lacks_inodes(path: &Path) -> bool {
-        let disk = Path::new(".").join(path).ancestors().find_map(|up| statvfs(up).ok());
+        let disk = Path::new(".")
+            .join(path)
+            .ancestors()
+            .find_map(|up| statvfs(up).ok());
         disk.is_some_and(|it| it.f_files > 0 && it.f_favail == 0)
     }
 
     pub fn who_may_read(path: &Path) -> String {
         match closed_parent(path, LINKS_MAX) {
-            Some(up) => format!("{}; {GIVE_ACCESS}", for_user(&format!("the directory {}", up.display()), &up)),
+            Some(up) => format!(
+                "{}; {GIVE_ACCESS}",
+                for_user(&format!("the directory {}", up.display()), &up)
+            ),
             None if access(path, Access::READ_OK).is_ok() => for_this_user(),
             None => format!("{}; {GIVE_ACCESS}", for_user("the file", path)),
         }
@@ -107,26 +127,53 @@ mod unix {
             return Some(problem);
         }
         if !path.is_dir() {
-            let parent = std::path::absolute(path).ok()?.parent()?.canonicalize().ok()?;
+            let parent = std::path::absolute(path)
+                .ok()?
+                .parent()?
+                .canonicalize()
+                .ok()?;
             access(&parent, Access::WRITE_OK).err()?;
-            return read_only(&parent).or_else(|| Some(denied(&parent, "create the data directory for that user")));
+            return read_only(&parent)
+                .or_else(|| Some(denied(&parent, "create the data directory for that user")));
         }
-        let (blocking, _) = needs(path).into_iter().find(|(found, mode)| access(found, *mode).is_err())?;
+        let (blocking, _) = needs(path)
+            .into_iter()
+            .find(|(found, mode)| access(found, *mode).is_err())?;
         let (folder, flag) = (for_shell(path), if blocking == path { "" } else { "-R " });
         let advice = match blocking.metadata() {
-            Ok(found) if found.uid() == geteuid().as_raw() => format!("run: chmod {flag}u+rwX {folder}"),
-            _ => format!("if that is the server's user, then as root, run: chown {flag}{} {folder}", this_user()),
+            Ok(found) if found.uid() == geteuid().as_raw() => {
+                format!("run: chmod {flag}u+rwX {folder}")
+            }
+            _ => format!(
+                "if that is the server's user, then as root, run: chown {flag}{} {folder}",
+                this_user()
+            ),
         };
         read_only(&blocking).or_else(|| Some(denied(&blocking, &advice)))
     }
 
     /// Return the access that a server needs. It replaces other files instead of changing them.
     fn needs(folder: &Path) -> Vec<(PathBuf, Access)> {
-        let files = folder.read_dir().into_iter().flatten().flatten().filter(|entry| entry.path().is_file());
-        let mut names = Vec::from_iter(files.filter_map(|entry| entry.file_name().into_string().ok()));
+        let files = folder
+            .read_dir()
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|entry| entry.path().is_file());
+        let mut names =
+            Vec::from_iter(files.filter_map(|entry| entry.file_name().into_string().ok()));
         names.sort();
-        let written = Vec::from_iter(names.iter().filter(|name| name.starts_with(SEGMENT_PREFIX)).rev().take(2));
-        let mut found = vec![(folder.into(), Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK)];
+        let written = Vec::from_iter(
+            names
+                .iter()
+                .filter(|name| name.starts_with(SEGMENT_PREFIX))
+                .rev()
+                .take(2),
+        );
+        let mut found = vec![(
+            folder.into(),
+            Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK,
+        )];
         for name in &names {
             if name == "lock" || written.contains(&name) {
                 found.push((folder.join(name), Access::READ_OK | Access::WRITE_OK));
@@ -144,22 +191,37 @@ mod unix {
     fn closed_parent(path: &Path, links_left: usize) -> Option<PathBuf> {
         let path = std::path::absolute(path).ok()?;
         let is_closed = |up: &&Path| up.is_dir() && access(*up, Access::EXEC_OK).is_err();
-        path.ancestors().skip(1).find(is_closed).map(PathBuf::from).or_else(|| {
-            let (link, target) = path.ancestors().find_map(|up| Some((up, up.read_link().ok()?)))?;
-            let followed = link.parent()?.join(target).join(path.strip_prefix(link).ok()?);
-            closed_parent(&followed, links_left.checked_sub(1)?)
-        })
+        path.ancestors()
+            .skip(1)
+            .find(is_closed)
+            .map(PathBuf::from)
+            .or_else(|| {
+                let (link, target) = path
+                    .ancestors()
+                    .find_map(|up| Some((up, up.read_link().ok()?)))?;
+                let followed = link
+                    .parent()?
+                    .join(target)
+                    .join(path.strip_prefix(link).ok()?);
+                closed_parent(&followed, links_left.checked_sub(1)?)
+            })
     }
 
     /// Return the message for a path on a read-only mount.
     fn read_only(path: &Path) -> Option<String> {
         let device = |path: &Path| {
-            statvfs(path).ok().filter(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))?;
+            statvfs(path)
+                .ok()
+                .filter(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))?;
             Some(path.metadata().ok()?.dev())
         };
         let path = path.canonicalize().ok()?;
         let own = device(&path)?;
-        let mount = path.ancestors().take_while(|up| device(up) == Some(own)).last()?.display();
+        let mount = path
+            .ancestors()
+            .take_while(|up| device(up) == Some(own))
+            .last()?
+            .display();
         Some(format!(
             "{mount} is mounted read-only; mount it for writing, or under systemd, add the data directory to \
              ReadWritePaths"
@@ -167,14 +229,27 @@ mod unix {
     }
 
     fn denied(path: &Path, advice: &str) -> String {
-        let subject = format!("the {} {}", if path.is_dir() { "directory" } else { "file" }, path.display());
+        let subject = format!(
+            "the {} {}",
+            if path.is_dir() { "directory" } else { "file" },
+            path.display()
+        );
         format!("Permission denied{}; {advice}", for_user(&subject, path))
     }
 
     fn for_user(subject: &str, path: &Path) -> String {
-        let Ok(found) = path.metadata() else { return for_this_user() };
-        let (user, group) = (name_in("/etc/passwd", found.uid()), name_in("/etc/group", found.gid()));
-        format!("{} ({subject} belongs to {user}:{group} and has mode {:03o})", for_this_user(), found.mode() & 0o7777)
+        let Ok(found) = path.metadata() else {
+            return for_this_user();
+        };
+        let (user, group) = (
+            name_in("/etc/passwd", found.uid()),
+            name_in("/etc/group", found.gid()),
+        );
+        format!(
+            "{} ({subject} belongs to {user}:{group} and has mode {:03o})",
+            for_this_user(),
+            found.mode() & 0o7777
+        )
     }
 
     pub fn for_this_user() -> String {
@@ -187,8 +262,14 @@ mod unix {
 
     /// Return the name of a user or a group, or else its number. A static binary has no name service.
     fn name_in(list: &str, number: u32) -> String {
-        let (text, number) = (std::fs::read_to_string(list).unwrap_or_default(), number.to_string());
-        let line = text.lines().find(|line| line.split(':').nth(2) == Some(&number));
-        line.and_then(|line| line.split(':').next()).map_or(number, String::from)
+        let (text, number) = (
+            std::fs::read_to_string(list).unwrap_or_default(),
+            number.to_string(),
+        );
+        let line = text
+            .lines()
+            .find(|line| line.split(':').nth(2) == Some(&number));
+        line.and_then(|line| line.split(':').next())
+            .map_or(number, String::from)
     }
 }

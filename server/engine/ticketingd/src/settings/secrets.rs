@@ -16,8 +16,17 @@ const EXACT_HINT: &str = ". To use a secret exactly as it is written, write `NAM
 /// Return a warning for each secret that is too short.
 pub fn weak(secrets: &[Secret]) -> Vec<String> {
     let problem = format!("is shorter than {ADVISED_BYTES} bytes and could be guessed");
-    let short = secrets.iter().filter(|secret| secret.value.len() < ADVISED_BYTES);
-    short.map(|it| format!("the secret '{}' {problem}; `ticketingd secret` creates a better one", it.name)).collect()
+    let short = secrets
+        .iter()
+        .filter(|secret| secret.value.len() < ADVISED_BYTES);
+    short
+        .map(|it| {
+            format!(
+                "the secret '{}' {problem}; `ticketingd secret` creates a better one",
+                it.name
+            )
+        })
+        .collect()
 }
 
 /// Return a file's secrets, of which there is at least one.
@@ -30,14 +39,19 @@ pub fn read_token(path: &Path) -> Checked<Secret> {
     let lines = lines::split(&lines::read(path)?)?;
     let entries = entries(&lines)?;
     if let Some((number, _)) = entries.get(1) {
-        return Err(wrong!("line {number}: the file must contain only one token"));
+        return Err(wrong!(
+            "line {number}: the file must contain only one token"
+        ));
     }
     // A token has no white space, so any around it can't belong to it.
     let (number, entry) = entries[0];
     match parse_entry(entry.trim_ascii(), number, true) {
         Ok((b"default", token)) if fits_header(&token.value) => Ok(token),
         Ok(_) => Err(wrong!("line {number}: this is not a valid token")),
-        Err(why) => Err(wrong!("line {number}: {}", why.replace("NAME:", "default:"))),
+        Err(why) => Err(wrong!(
+            "line {number}: {}",
+            why.replace("NAME:", "default:")
+        )),
     }
 }
 
@@ -48,7 +62,11 @@ pub fn fits_header(value: &[u8]) -> bool {
 
 /// Return the lines that are neither blank nor comments, of which there is at least one.
 fn entries(lines: &[(usize, Vec<u8>)]) -> Parsed<Vec<(usize, &[u8])>> {
-    let entries: Vec<_> = lines.iter().filter(|it| is_entry(&it.1)).map(|it| (it.0, skip(&it.1, b" "))).collect();
+    let entries: Vec<_> = lines
+        .iter()
+        .filter(|it| is_entry(&it.1))
+        .map(|it| (it.0, skip(&it.1, b" ")))
+        .collect();
     if entries.is_empty() {
         return Err("it contains no secret".into());
     }
@@ -60,9 +78,15 @@ pub fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
     let entries = entries(&lines)?;
     let mut names = HashSet::new();
     let secrets = entries.iter().map(|&(number, entry)| {
-        let twice = "an earlier line has the same name (a secret without a name is called `default`)";
+        let twice =
+            "an earlier line has the same name (a secret without a name is called `default`)";
         parse_entry(entry, number, entries.len() == 1)
-            .and_then(|(name, secret)| names.insert(name).then_some(secret).ok_or_else(|| twice.into()))
+            .and_then(|(name, secret)| {
+                names
+                    .insert(name)
+                    .then_some(secret)
+                    .ok_or_else(|| twice.into())
+            })
             .map_err(|why| format!("line {number}: {why}"))
     });
     secrets.collect()
@@ -88,15 +112,21 @@ fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Se
         return Err(format!("{why}{EXACT_HINT}"));
     }
     if !is_name(name) {
-        return Err("the part before the space must be a name of 1 to 32 characters (A-Z a-z 0-9 . _ -)".into());
+        return Err(
+            "the part before the space must be a name of 1 to 32 characters (A-Z a-z 0-9 . _ -)"
+                .into(),
+        );
     }
     let mut secret = Secret::new(&String::from_utf8_lossy(name), value)?;
     if exact.is_none() && rest.is_some() {
         // In `hunter2 for production`, the first word is the secret, and the rest is a note.
-        let (may_be_note, is_long) =
-            (value.len() < ADVISED_BYTES || value.contains(&b' '), name.len() >= ADVISED_BYTES);
+        let (may_be_note, is_long) = (
+            value.len() < ADVISED_BYTES || value.contains(&b' '),
+            name.len() >= ADVISED_BYTES,
+        );
         if may_be_note && is_long {
-            let why = "the first word could be a name or the secret; write `name secret`, without a note";
+            let why =
+                "the first word could be a name or the secret; write `name secret`, without a note";
             return Err(format!("{why}{EXACT_HINT}"));
         }
         if may_be_note || (is_long && !is_readable(&secret.name)) {
@@ -111,11 +141,20 @@ fn ambiguity(entry: &[u8], secret: &[u8], is_alone: bool) -> Option<&'static str
     if entry.starts_with(b"#") && !is_alone {
         return Some("it could be a comment or a secret; for a comment, put a space after the #");
     }
-    let Ok(text) = std::str::from_utf8(entry) else { return Some("it is not valid UTF-8; save the file as UTF-8") };
-    let is_quoted = |text: &[u8]| matches!(text, [first @ (b'"' | b'\'' | b'`'), .., last] if first == last);
+    let Ok(text) = std::str::from_utf8(entry) else {
+        return Some("it is not valid UTF-8; save the file as UTF-8");
+    };
+    let is_quoted =
+        |text: &[u8]| matches!(text, [first @ (b'"' | b'\'' | b'`'), .., last] if first == last);
     let checks = [
-        (text.contains('\t'), "it contains a tab; put one space between the name and the secret"),
-        (text.contains(is_invisible), "it contains an invisible character, such as a no-break space; remove it"),
+        (
+            text.contains('\t'),
+            "it contains a tab; put one space between the name and the secret",
+        ),
+        (
+            text.contains(is_invisible),
+            "it contains an invisible character, such as a no-break space; remove it",
+        ),
         (
             text.ends_with(' ') || secret.starts_with(b" "),
             "there is an extra space before or after the secret; remove it",
@@ -124,13 +163,20 @@ fn ambiguity(entry: &[u8], secret: &[u8], is_alone: bool) -> Option<&'static str
             [" #", " // ", " ; "].iter().any(|mark| text.contains(mark)),
             "it seems to end with a comment; put the comment on a line that starts with `# `",
         ),
-        (is_assignment(text), "it looks like the assignment of a variable; write only the secret"),
         (
-            is_quoted(entry) || is_quoted(secret) || matches!(secret, [0xE2, 0x80, 0x98..=0x9F, ..]),
+            is_assignment(text),
+            "it looks like the assignment of a variable; write only the secret",
+        ),
+        (
+            is_quoted(entry)
+                || is_quoted(secret)
+                || matches!(secret, [0xE2, 0x80, 0x98..=0x9F, ..]),
             "the secret is in quotes; remove them",
         ),
     ];
-    checks.into_iter().find_map(|(applies, why)| applies.then_some(why))
+    checks
+        .into_iter()
+        .find_map(|(applies, why)| applies.then_some(why))
 }
 
 fn is_assignment(entry: &str) -> bool {
@@ -140,7 +186,9 @@ fn is_assignment(entry: &str) -> bool {
             || lower.ends_with("token")
             || (before.starts_with("TICKETING_") && !before.contains(' '))
     };
-    entry.split_once(' ').is_some_and(|(word, rest)| word == "export" || rest.starts_with("= "))
+    entry
+        .split_once(' ')
+        .is_some_and(|(word, rest)| word == "export" || rest.starts_with("= "))
         || entry.split_once('=').is_some_and(names_a_secret)
 }
 
@@ -180,7 +228,11 @@ mod tests {
                 "twice" => "the same name",
                 cause => cause,
             };
-            assert!(cases::says(&why, fields[3], wording) && !why.contains("0123"), "{}: {why}", fields[0]);
+            assert!(
+                cases::says(&why, fields[3], wording) && !why.contains("0123"),
+                "{}: {why}",
+                fields[0]
+            );
         }
     }
 }

@@ -31,7 +31,10 @@ pub fn variable(name: &str) -> String {
 }
 
 fn setting(name: &str) -> &'static Setting {
-    SETTINGS.iter().find(|setting| setting.name == name).expect("a setting in the table")
+    SETTINGS
+        .iter()
+        .find(|setting| setting.name == name)
+        .expect("a setting in the table")
 }
 
 /// Return an error if `called` is the flag or variable of a setting that only the reference has.
@@ -45,17 +48,29 @@ fn check_supported(called: &str, spell: impl Fn(&str) -> String) -> Checked<()> 
 /// Suggest the most similar name, if its similarity (0 to 1) is at least `least`.
 fn suggestion(given: &str, known: impl Iterator<Item = String>, least: f64) -> Option<String> {
     let scored = known.map(|name| (strsim::normalized_damerau_levenshtein(given, &name), name));
-    let (_, name) = scored.filter(|(score, _)| *score >= least).max_by(|a, b| a.0.total_cmp(&b.0))?;
+    let (_, name) = scored
+        .filter(|(score, _)| *score >= least)
+        .max_by(|a, b| a.0.total_cmp(&b.0))?;
     Some(format!("; did you mean {name}?"))
 }
 
 fn all_names() -> impl Iterator<Item = &'static str> {
-    SETTINGS.iter().map(|setting| setting.name).chain(REFUSED.iter().map(|(name, _)| *name))
+    SETTINGS
+        .iter()
+        .map(|setting| setting.name)
+        .chain(REFUSED.iter().map(|(name, _)| *name))
 }
 
 /// Return the names of all variables that either server reads.
 pub fn all_variables() -> impl Iterator<Item = String> {
-    all_names().map(variable).chain([SECRET_VARIABLE, ADMIN_SECRET_VARIABLE, CLUSTER_SECRET_VARIABLE].map(String::from))
+    all_names().map(variable).chain(
+        [
+            SECRET_VARIABLE,
+            ADMIN_SECRET_VARIABLE,
+            CLUSTER_SECRET_VARIABLE,
+        ]
+        .map(String::from),
+    )
 }
 
 impl Given {
@@ -63,10 +78,13 @@ impl Given {
     pub fn setting_of_flag(name: &str) -> Checked<&'static Setting> {
         let (flag, spell) = (format!("--{name}"), |name: &str| format!("--{name}"));
         check_supported(&flag, spell)?;
-        SETTINGS.iter().find(|setting| setting.name == name).ok_or_else(|| {
-            let meant = suggestion(&flag, all_names().map(spell), 0.6).unwrap_or_default();
-            wrong!("{flag:?} is not a flag{meant}\n  try: ticketingd --help")
-        })
+        SETTINGS
+            .iter()
+            .find(|setting| setting.name == name)
+            .ok_or_else(|| {
+                let meant = suggestion(&flag, all_names().map(spell), 0.6).unwrap_or_default();
+                wrong!("{flag:?} is not a flag{meant}\n  try: ticketingd --help")
+            })
     }
 
     pub fn add_flag(&mut self, setting: &Setting, text: &str) -> Checked<()> {
@@ -80,7 +98,10 @@ impl Given {
     }
 
     /// Add the variables of the settings that have no flag. An empty variable counts as unset.
-    pub fn add_variables(&mut self, all: impl Iterator<Item = (OsString, OsString)>) -> Checked<()> {
+    pub fn add_variables(
+        &mut self,
+        all: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Checked<()> {
         let mut found = BTreeMap::new();
         for (written, value) in all {
             let written = written.to_string_lossy();
@@ -89,23 +110,49 @@ impl Given {
                 found.insert(name.to_owned(), value);
             }
         }
-        self.secret = found.remove(SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
-        self.admin_secret = found.remove(ADMIN_SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
-        self.cluster_secret = found.remove(CLUSTER_SECRET_VARIABLE).unwrap_or_default().into_encoded_bytes();
-        for (name, value) in found.iter().filter(|(_, value)| !trimmed(&value.to_string_lossy()).is_empty()) {
+        self.secret = found
+            .remove(SECRET_VARIABLE)
+            .unwrap_or_default()
+            .into_encoded_bytes();
+        self.admin_secret = found
+            .remove(ADMIN_SECRET_VARIABLE)
+            .unwrap_or_default()
+            .into_encoded_bytes();
+        self.cluster_secret = found
+            .remove(CLUSTER_SECRET_VARIABLE)
+            .unwrap_or_default()
+            .into_encoded_bytes();
+        for (name, value) in found
+            .iter()
+            .filter(|(_, value)| !trimmed(&value.to_string_lossy()).is_empty())
+        {
             check_supported(name, variable)?;
-            let Some(setting) = SETTINGS.iter().find(|setting| variable(setting.name) == *name) else {
+            let Some(setting) = SETTINGS
+                .iter()
+                .find(|setting| variable(setting.name) == *name)
+            else {
                 let meant = suggestion(name, all_variables(), 0.85);
-                self.warnings.extend(meant.map(|it| format!("{name} is not a setting{it}")));
+                self.warnings
+                    .extend(meant.map(|it| format!("{name} is not a setting{it}")));
                 continue;
             };
             if self.flags.contains_key(setting.name) {
                 continue;
             }
-            let text = trimmed(value.to_str().ok_or_else(|| format!("{name} is not valid Unicode"))?);
-            if text.split(['\r', '\n']).skip(1).any(|line| line.contains('=')) {
+            let text = trimmed(
+                value
+                    .to_str()
+                    .ok_or_else(|| format!("{name} is not valid Unicode"))?,
+            );
+            if text
+                .split(['\r', '\n'])
+                .skip(1)
+                .any(|line| line.contains('='))
+            {
                 // The value isn't shown, because one of those lines may set a secret.
-                return Err(wrong!("{name} contains more lines of an env file; save the file with LF line endings"));
+                return Err(wrong!(
+                    "{name} contains more lines of an env file; save the file with LF line endings"
+                ));
             }
             if is_wrapped(text) {
                 return Err(wrong!(
@@ -160,13 +207,31 @@ impl Given {
             return Ok(value);
         }
         let called = self.called(name);
-        let mut sockets = text.split(',').filter_map(|address| address.trim().strip_prefix("unix:"));
-        sockets.clone().try_for_each(check_expanded).map_err(|why| format!("{called}: {why}"))?;
-        if let Some(path) = sockets.find(|path| kind.may_be_unix() && path.len() > values::UNIX_PATH_BYTES_MAX) {
-            return Err(wrong!("{called}: {} (got {})", values::unix_path_limit(), path.len()));
+        let mut sockets = text
+            .split(',')
+            .filter_map(|address| address.trim().strip_prefix("unix:"));
+        sockets
+            .clone()
+            .try_for_each(check_expanded)
+            .map_err(|why| format!("{called}: {why}"))?;
+        if let Some(path) =
+            sockets.find(|path| kind.may_be_unix() && path.len() > values::UNIX_PATH_BYTES_MAX)
+        {
+            return Err(wrong!(
+                "{called}: {} (got {})",
+                values::unix_path_limit(),
+                path.len()
+            ));
         }
-        let advice = if is_quoted(text) { "; write it without the quotes" } else { "" };
-        Err(wrong!("{called} must be {} (got {text:?}){advice}", kind.takes()))
+        let advice = if is_quoted(text) {
+            "; write it without the quotes"
+        } else {
+            ""
+        };
+        Err(wrong!(
+            "{called} must be {} (got {text:?}){advice}",
+            kind.takes()
+        ))
     }
 
     pub fn number(&self, name: &str) -> Checked<u64> {
@@ -187,6 +252,8 @@ impl Given {
 
     pub fn path(&self, name: &str) -> Checked<Option<PathBuf>> {
         check_expanded(self.text(name).0).map_err(|why| format!("{}: {why}", self.called(name)))?;
-        self.has(name).then(|| self.parsed(name, |_, text| (!text.is_empty()).then(|| text.into()))).transpose()
+        self.has(name)
+            .then(|| self.parsed(name, |_, text| (!text.is_empty()).then(|| text.into())))
+            .transpose()
     }
 }

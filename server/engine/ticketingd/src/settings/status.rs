@@ -24,15 +24,22 @@ impl StatusSettings {
     pub fn load(given: &Given) -> Checked<Self> {
         let token_file = given.path("http-token-file")?;
         let read = |path: &PathBuf| {
-            let (called, holds) =
-                (given.called("http-token-file"), "one token of 16 to 1,024 printable ASCII characters without spaces");
-            secrets::read_token(path).map_err(|why| super::lines::refusal(&called, path, holds, why))
+            let (called, holds) = (
+                given.called("http-token-file"),
+                "one token of 16 to 1,024 printable ASCII characters without spaces",
+            );
+            secrets::read_token(path)
+                .map_err(|why| super::lines::refusal(&called, path, holds, why))
         };
         let is_asked = given.has("http-host") || given.has("http-token-file");
         Ok(StatusSettings {
             is_on: is_asked || given.has("data-dir"),
             has_console: is_asked && !super::http_listen(given)?.is_empty(),
-            hosts: if given.has("http-host") { given.host_names()? } else { Vec::new() },
+            hosts: if given.has("http-host") {
+                given.host_names()?
+            } else {
+                Vec::new()
+            },
             token: token_file.as_ref().map(read).transpose()?,
             token_file,
         })
@@ -40,9 +47,16 @@ impl StatusSettings {
 
     pub fn warnings(&self, given: &Given, http_listen: &[Address]) -> Vec<String> {
         if http_listen.is_empty() {
-            let unused = ["http-host", "http-token-file"].into_iter().filter(|name| given.has(name));
+            let unused = ["http-host", "http-token-file"]
+                .into_iter()
+                .filter(|name| given.has(name));
             return unused
-                .map(|it| format!("{} has no effect, because --http-listen is off", given.called(it)))
+                .map(|it| {
+                    format!(
+                        "{} has no effect, because --http-listen is off",
+                        given.called(it)
+                    )
+                })
                 .collect();
         }
         if !self.is_on || self.token.is_some() {

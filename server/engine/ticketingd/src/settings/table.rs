@@ -29,8 +29,18 @@ pub enum Kind {
     Choice(&'static [&'static str]),
 }
 
-const fn setting(name: &'static str, default: &'static str, kind: Kind, about: &'static str) -> Setting {
-    Setting { name, default, kind, about }
+const fn setting(
+    name: &'static str,
+    default: &'static str,
+    kind: Kind,
+    about: &'static str,
+) -> Setting {
+    Setting {
+        name,
+        default,
+        kind,
+        about,
+    }
 }
 
 #[rustfmt::skip]

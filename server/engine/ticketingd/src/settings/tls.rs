@@ -64,8 +64,16 @@ pub struct Configs {
 
 impl Configs {
     pub fn choose(&self, hello: &ClientHello) -> Arc<ServerConfig> {
-        let (offered, usual) = (hello.named_groups().unwrap_or_default(), &self.usual.crypto_provider().kx_groups);
-        if usual.iter().any(|group| offered.contains(&group.name())) { &self.usual } else { &self.with_p384 }.clone()
+        let (offered, usual) = (
+            hello.named_groups().unwrap_or_default(),
+            &self.usual.crypto_provider().kx_groups,
+        );
+        if usual.iter().any(|group| offered.contains(&group.name())) {
+            &self.usual
+        } else {
+            &self.with_p384
+        }
+        .clone()
     }
 }
 
@@ -86,13 +94,18 @@ impl TlsFiles {
     pub fn read(&self) -> Checked<Pems> {
         let read = |part: &str, path: &PathBuf| {
             let flag = format!("--{}tls-{part}", self.prefix);
-            std::fs::read(path)
-                .map_err(|error| SettingsError::unreadable(path, &error).in_file(&flag, path, str::to_owned))
+            std::fs::read(path).map_err(|error| {
+                SettingsError::unreadable(path, &error).in_file(&flag, path, str::to_owned)
+            })
         };
         Ok(Pems {
             cert: read("cert", &self.cert)?,
             key: read("key", &self.key)?,
-            client_ca: self.client_ca.as_ref().map(|path| read(ca_part(self.prefix), path)).transpose()?,
+            client_ca: self
+                .client_ca
+                .as_ref()
+                .map(|path| read(ca_part(self.prefix), path))
+                .transpose()?,
         })
     }
 
@@ -109,7 +122,13 @@ impl TlsFiles {
         let chain = pem::certificates(&pems.cert).unwrap_or_default();
         let problem = |&role: &Role| {
             let problem = missing_purpose(&chain, role)?;
-            Some((role, format!("--{}tls-cert: {:?} {problem}, {result}", self.prefix, self.cert)))
+            Some((
+                role,
+                format!(
+                    "--{}tls-cert: {:?} {problem}, {result}",
+                    self.prefix, self.cert
+                ),
+            ))
         };
         roles.iter().filter_map(problem).collect()
     }
@@ -135,16 +154,24 @@ impl TlsFiles {
     }
 
     fn configure(&self, pems: &Pems) -> Checked<Tls> {
-        let (prefix, cert_path, key_path, is_admin) = (self.prefix, &self.cert, &self.key, self.prefix == "admin-");
+        let (prefix, cert_path, key_path, is_admin) =
+            (self.prefix, &self.cert, &self.key, self.prefix == "admin-");
         let (own_use, ca_use) = match prefix {
             PEER => ("peer", "peer_ca"),
             _ if is_admin => ("admin", "admin_client_ca"),
             _ => ("server", "client_ca"),
         };
-        let chain = pem::certificates(&pems.cert).map_err(|why| format!("--{prefix}tls-cert: {cert_path:?} {why}"))?;
+        let chain = pem::certificates(&pems.cert)
+            .map_err(|why| format!("--{prefix}tls-cert: {cert_path:?} {why}"))?;
         let provider = provider();
         let mut expiries = Vec::from_iter(earliest_expiry(own_use, &chain));
-        let own = own_chain(chain, &pems.key, prefix, &format!("{cert_path:?}"), &format!("{key_path:?}"))?;
+        let own = own_chain(
+            chain,
+            &pems.key,
+            prefix,
+            &format!("{cert_path:?}"),
+            &format!("{key_path:?}"),
+        )?;
         let (mut verifier, mut dialed) = (WebPkiClientVerifier::no_client_auth(), None);
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {
             let flag = format!("--{prefix}tls-{}", ca_part(prefix));
@@ -162,7 +189,9 @@ impl TlsFiles {
                 dialed = Some(Dialed(Clients::in_role(parse()?, algorithms, Role::Server)));
             }
         }
-        let dial = dialed.map(|dialed| dial_config(dialed, Some(own.clone()))).transpose()?;
+        let dial = dialed
+            .map(|dialed| dial_config(dialed, Some(own.clone())))
+            .transpose()?;
         let config = |provider: CryptoProvider| -> Checked<_> {
             let mut config = ServerConfig::builder_with_provider(provider.into())
                 .with_safe_default_protocol_versions()
@@ -179,8 +208,17 @@ impl TlsFiles {
             Ok(Arc::new(config))
         };
         let mut usual = provider.clone();
-        usual.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-        Ok(Tls { configs: Arc::new(Configs { usual: config(usual)?, with_p384: config(provider)? }), dial, expiries })
+        usual
+            .kx_groups
+            .retain(|group| group.name() != NamedGroup::secp384r1);
+        Ok(Tls {
+            configs: Arc::new(Configs {
+                usual: config(usual)?,
+                with_p384: config(provider)?,
+            }),
+            dial,
+            expiries,
+        })
     }
 }
 
@@ -193,9 +231,18 @@ fn provider() -> CryptoProvider {
 /// Return the words after a file's name if its chain can't serve in a role.
 pub fn missing_purpose(chain: &[Certificate], role: Role) -> Option<String> {
     let (id, purpose) = role.purpose();
-    let lacks = |it: &Certificate| it.list(PURPOSES).is_some_and(|all| all.into_iter().all(|it| oid(it) != id));
-    let subject = if chain.iter().position(lacks)? == 0 { "a certificate" } else { "an authority" };
-    Some(format!("has {subject} whose extended key usage lacks {purpose}"))
+    let lacks = |it: &Certificate| {
+        it.list(PURPOSES)
+            .is_some_and(|all| all.into_iter().all(|it| oid(it) != id))
+    };
+    let subject = if chain.iter().position(lacks)? == 0 {
+        "a certificate"
+    } else {
+        "an authority"
+    };
+    Some(format!(
+        "has {subject} whose extended key usage lacks {purpose}"
+    ))
 }
 
 /// Pair a chain with the contents of its key file. The other arguments name the settings and the files in an error.
@@ -209,7 +256,10 @@ pub fn own_chain(
     let key_for = |certificate: &Certificate| {
         let kind = Key::of(certificate);
         if !kind.can_sign() {
-            return Err(format!("--{prefix}tls-cert: {cert_name} {}", kind.problem()));
+            return Err(format!(
+                "--{prefix}tls-cert: {cert_name} {}",
+                kind.problem()
+            ));
         }
         let key = pem::key(key).map_err(|why| format!("--{prefix}tls-key: {key_name} {why}"))?;
         algorithms::load_key(&provider(), key, certificate)
@@ -225,7 +275,9 @@ pub fn own_chain(
         None => why,
     })?;
     // `with_single_cert` would refuse certificates that only the other side has to understand.
-    Ok(Arc::new(CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key).into()))
+    Ok(Arc::new(
+        CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key).into(),
+    ))
 }
 
 fn dial_config(verifier: Dialed, own: Option<Arc<SingleCertAndKey>>) -> Checked<Arc<ClientConfig>> {
@@ -243,8 +295,15 @@ fn dial_config(verifier: Dialed, own: Option<Arc<SingleCertAndKey>>) -> Checked<
 }
 
 /// Return the configuration of `ticketingd admin`. Like gRPC, it trusts each certificate, even if that isn't a root.
-pub fn caller_config(trusted: Vec<Certificate>, own: Option<Arc<SingleCertAndKey>>) -> Checked<Arc<ClientConfig>> {
-    let mut verifier = Clients::in_role(trusted, provider().signature_verification_algorithms, Role::Server);
+pub fn caller_config(
+    trusted: Vec<Certificate>,
+    own: Option<Arc<SingleCertAndKey>>,
+) -> Checked<Arc<ClientConfig>> {
+    let mut verifier = Clients::in_role(
+        trusted,
+        provider().signature_verification_algorithms,
+        Role::Server,
+    );
     verifier.needs_root = false;
     dial_config(Dialed(verifier), own)
 }
@@ -263,8 +322,17 @@ pub fn explain_to_caller(error: &rustls::Error) -> String {
     }
 }
 
-fn earliest_expiry(usage: &'static str, certificates: &[Certificate]) -> Option<(&'static str, u64)> {
-    Some((usage, certificates.iter().map(|certificate| certificate.not_after).min()?))
+fn earliest_expiry(
+    usage: &'static str,
+    certificates: &[Certificate],
+) -> Option<(&'static str, u64)> {
+    Some((
+        usage,
+        certificates
+            .iter()
+            .map(|certificate| certificate.not_after)
+            .min()?,
+    ))
 }
 
 /// Return why a handshake failed, for the log.
@@ -275,7 +343,9 @@ pub fn explain(error: &rustls::Error) -> String {
             CertificateError::UnknownIssuer => {
                 "the issuer of the client's certificate is not in --tls-client-ca".into()
             }
-            CertificateError::BadSignature => "a signature of the client or on its certificate is wrong".into(),
+            CertificateError::BadSignature => {
+                "a signature of the client or on its certificate is wrong".into()
+            }
             _ => error.to_string(),
         },
         _ => error.to_string(),

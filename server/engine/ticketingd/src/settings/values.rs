@@ -22,7 +22,9 @@ impl Kind {
         match self {
             Kind::ClientAddresses => "addresses as host:port, [v6]:port or unix:/path".into(),
             Kind::HttpAddresses => "off, or addresses as host:port or [v6]:port".into(),
-            Kind::AdminAddresses => "off, or addresses as host:port, [v6]:port or unix:/path".into(),
+            Kind::AdminAddresses => {
+                "off, or addresses as host:port, [v6]:port or unix:/path".into()
+            }
             Kind::PeerAddresses => "addresses as host:port or [v6]:port".into(),
             Kind::OneAddress => "one address as host:port or [v6]:port".into(),
             Kind::Nodes => "3 or 5 nodes as peer_host:port/client_host:port".into(),
@@ -33,10 +35,16 @@ impl Kind {
             Kind::Size => "a size such as 512MiB or 1GiB".into(),
             Kind::Duration(low, high) => {
                 let (low, high) = (show_duration(low), show_duration(high));
-                format!("a duration from {low} to {high} with its unit, like 90s, 1.5s, 5min or 1h30m")
+                format!(
+                    "a duration from {low} to {high} with its unit, like 90s, 1.5s, 5min or 1h30m"
+                )
             }
             Kind::WholeSeconds(low, high) => {
-                format!("a duration in whole seconds, from {} to {}", show_duration(low), show_duration(high))
+                format!(
+                    "a duration in whole seconds, from {} to {}",
+                    show_duration(low),
+                    show_duration(high)
+                )
             }
             Kind::Choice(words) => format!("one of {}", words.join(", ")),
         }
@@ -47,9 +55,16 @@ impl Kind {
         let (low, high, value) = match self {
             Kind::Count(low, high) => (low, high, digits(&text.replace('_', ""))?),
             Kind::Duration(low, high) => (low, high, duration_ms(text)?),
-            Kind::WholeSeconds(low, high) => (low, high, duration_ms(text).filter(|ms| ms % 1000 == 0)?),
+            Kind::WholeSeconds(low, high) => {
+                (low, high, duration_ms(text).filter(|ms| ms % 1000 == 0)?)
+            }
             Kind::Size => return size_bytes(text),
-            Kind::Choice(words) => return words.iter().position(|&word| word == text).map(|at| at as u64),
+            Kind::Choice(words) => {
+                return words
+                    .iter()
+                    .position(|&word| word == text)
+                    .map(|at| at as u64)
+            }
             _ => return None,
         };
         (low..=high).contains(&value).then_some(value)
@@ -59,11 +74,16 @@ impl Kind {
         let mut found = Vec::new();
         match self {
             Kind::HttpAddresses | Kind::AdminAddresses if text == "off" => return Some(found),
-            Kind::OneAddress => return Some(vec![Address::parse_remote(text).filter(|_| !text.contains(','))?]),
+            Kind::OneAddress => {
+                return Some(vec![
+                    Address::parse_remote(text).filter(|_| !text.contains(','))?
+                ])
+            }
             _ => {}
         }
         for part in text.split(',') {
-            let address = Address::parse(part.trim()).filter(|it| self.may_be_unix() || !it.is_unix())?;
+            let address =
+                Address::parse(part.trim()).filter(|it| self.may_be_unix() || !it.is_unix())?;
             if !found.contains(&address) {
                 found.push(address);
             }
@@ -78,7 +98,10 @@ impl Kind {
     /// Whether a repeated flag adds to the value.
     pub fn is_list(self) -> bool {
         use Kind::*;
-        matches!(self, ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes | HostNames)
+        matches!(
+            self,
+            ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes | HostNames
+        )
     }
 }
 
@@ -99,10 +122,18 @@ pub fn nodes(text: &str) -> Option<Vec<(Address, Address)>> {
 /// Return the names in lower case.
 pub fn host_names(text: &str) -> Option<Vec<String>> {
     let is_name = |name: &&str| {
-        let has_letters = name.bytes().all(|it| it.is_ascii_alphanumeric() || b".-".contains(&it));
+        let has_letters = name
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || b".-".contains(&it));
         has_letters && (1..=254).contains(&name.len()) && name.trim_matches(['.', '-']) == *name
     };
-    text.split(',').map(|part| Some(part.trim()).filter(is_name).map(str::to_ascii_lowercase)).collect()
+    text.split(',')
+        .map(|part| {
+            Some(part.trim())
+                .filter(is_name)
+                .map(str::to_ascii_lowercase)
+        })
+        .collect()
 }
 
 fn digits(text: &str) -> Option<u64> {
@@ -117,9 +148,14 @@ fn duration_ms(text: &str) -> Option<u64> {
         return Some(0);
     }
     loop {
-        let (number, after) = rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
+        let (number, after) =
+            rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
         let after = after.trim_start();
-        let (word, after) = after.split_at(after.find(|it: char| !it.is_ascii_lowercase()).unwrap_or(after.len()));
+        let (word, after) = after.split_at(
+            after
+                .find(|it: char| !it.is_ascii_lowercase())
+                .unwrap_or(after.len()),
+        );
         let (unit_ms, _) = units.find(|(_, words)| words.contains(&word))?;
         let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
         if number.is_empty() || whole.len() > 12 || !(1..=9).contains(&fraction.len()) {
@@ -136,7 +172,10 @@ fn duration_ms(text: &str) -> Option<u64> {
 /// Parse a size, and round it down to whole bytes. `1G` is a power of 1000, and `1Gi` one of 1024.
 fn size_bytes(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
-    let (number, unit) = text.split_at(text.find(|it: char| !it.is_ascii_digit() && it != '.').unwrap_or(text.len()));
+    let (number, unit) = text.split_at(
+        text.find(|it: char| !it.is_ascii_digit() && it != '.')
+            .unwrap_or(text.len()),
+    );
     let unit = unit.trim_start_matches(' ');
     let power = |letter| Some(b"kmgt".iter().position(|&it| it == letter)? as u32 + 1);
     let unit_bytes = match *unit.strip_suffix('b').unwrap_or(unit).as_bytes() {
@@ -162,7 +201,10 @@ pub fn show_size(bytes: u64) -> String {
 }
 
 pub fn show_duration(ms: u64) -> String {
-    match UNITS.iter().find(|(unit_ms, _)| ms >= *unit_ms && ms % unit_ms == 0) {
+    match UNITS
+        .iter()
+        .find(|(unit_ms, _)| ms >= *unit_ms && ms % unit_ms == 0)
+    {
         Some((unit_ms, words)) => format!("{}{}", ms / unit_ms, words[0]),
         None => "0".into(),
     }
@@ -177,13 +219,31 @@ pub enum Address {
 impl Address {
     pub fn parse(text: &str) -> Option<Self> {
         if let Some(path) = text.strip_prefix("unix:") {
-            return (path.starts_with('/') && path.len() <= UNIX_PATH_BYTES_MAX).then(|| Address::Unix(path.into()));
+            return (path.starts_with('/') && path.len() <= UNIX_PATH_BYTES_MAX)
+                .then(|| Address::Unix(path.into()));
         }
         let (host, port) = text.rsplit_once(':')?;
-        let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
-            Some(host) => host.split('%').next()?.parse::<Ipv6Addr>().is_ok().then_some(host)?,
-            None if host.is_empty() || host.contains(|it: char| it == ':' || !it.is_ascii_graphic()) => return None,
-            None if host.split_terminator('.').any(|label| !(1..=63).contains(&label.len())) => return None,
+        let host = match host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'))
+        {
+            Some(host) => host
+                .split('%')
+                .next()?
+                .parse::<Ipv6Addr>()
+                .is_ok()
+                .then_some(host)?,
+            None if host.is_empty()
+                || host.contains(|it: char| it == ':' || !it.is_ascii_graphic()) =>
+            {
+                return None
+            }
+            None if host
+                .split_terminator('.')
+                .any(|label| !(1..=63).contains(&label.len())) =>
+            {
+                return None
+            }
             None => host,
         };
         Some(Address::Tcp(host.into(), digits(port)?.try_into().ok()?))
@@ -191,7 +251,8 @@ impl Address {
 
     /// Parse an address that others can connect to: no Unix socket, wildcard or port 0.
     fn parse_remote(text: &str) -> Option<Self> {
-        Address::parse(text).filter(|it| matches!(it, Address::Tcp(_, 1..)) && it.reachable() == *it)
+        Address::parse(text)
+            .filter(|it| matches!(it, Address::Tcp(_, 1..)) && it.reachable() == *it)
     }
 
     pub fn is_unix(&self) -> bool {
@@ -201,15 +262,28 @@ impl Address {
     /// Whether only this machine can connect. No name but `localhost` counts, because another one
     /// could later resolve to a different address.
     pub fn is_local(&self) -> bool {
-        let Address::Tcp(host, _) = self else { return true };
-        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        let Address::Tcp(host, _) = self else {
+            return true;
+        };
+        host.eq_ignore_ascii_case("localhost")
+            || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
     /// Return an address at which programs on this machine reach this listener.
     pub fn reachable(&self) -> Address {
         match self {
-            Address::Tcp(host, port) if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) => {
-                Address::Tcp(if host.contains(':') { "::1" } else { "127.0.0.1" }.into(), *port)
+            Address::Tcp(host, port)
+                if host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) =>
+            {
+                Address::Tcp(
+                    if host.contains(':') {
+                        "::1"
+                    } else {
+                        "127.0.0.1"
+                    }
+                    .into(),
+                    *port,
+                )
             }
             _ => self.clone(),
         }
@@ -230,23 +304,42 @@ impl fmt::Display for Address {
 mod tests {
     #[test]
     fn sizes() {
-        let good = [("1GiB", 1 << 30), ("1g", 1_000_000_000), ("1.5 Mi", 3 << 19), ("512", 512), ("1.9B", 1)];
+        let good = [
+            ("1GiB", 1 << 30),
+            ("1g", 1_000_000_000),
+            ("1.5 Mi", 3 << 19),
+            ("512", 512),
+            ("1.9B", 1),
+        ];
         for (text, bytes) in good {
             assert_eq!(super::size_bytes(text), Some(bytes), "{text}");
         }
-        for text in ["", "GiB", "1iB", "1.GiB", ".5GiB", "1.2.3G", "-1G", "1,5G", "1PiB", "1Gbb", "1e9"] {
+        for text in [
+            "", "GiB", "1iB", "1.GiB", ".5GiB", "1.2.3G", "-1G", "1,5G", "1PiB", "1Gbb", "1e9",
+        ] {
             assert_eq!(super::size_bytes(text), None, "{text}");
         }
     }
 
     #[test]
     fn the_shared_durations() {
-        let all = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../spec/durations.txt")).unwrap();
-        let cases: Vec<_> =
-            all.lines().filter(|line| !line.starts_with('#')).flat_map(|it| it.split_once('\t')).collect();
+        let all = std::fs::read_to_string(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../../spec/durations.txt"
+        ))
+        .unwrap();
+        let cases: Vec<_> = all
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+            .flat_map(|it| it.split_once('\t'))
+            .collect();
         assert!(cases.len() > 30);
         for (result, quoted) in cases {
-            assert_eq!(super::duration_ms(&quoted[1..quoted.len() - 1]), result.parse().ok(), "{quoted}");
+            assert_eq!(
+                super::duration_ms(&quoted[1..quoted.len() - 1]),
+                result.parse().ok(),
+                "{quoted}"
+            );
         }
     }
 }

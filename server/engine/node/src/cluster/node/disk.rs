@@ -11,7 +11,8 @@ use crate::raft::messages::{Entry, Snapshot};
 use crate::storage::directory::rejoin;
 
 const LOG_FULL: &str = "the log has reached its limit, because no snapshot has been stored";
-const LOG_NEARLY_FULL: &str = "the log is near its limit, so it grows slowly until a snapshot is stored";
+const LOG_NEARLY_FULL: &str =
+    "the log is near its limit, so it grows slowly until a snapshot is stored";
 
 impl<S> ClusterNode<S> {
     /// Record that all saves up to `number` are on disk.
@@ -24,7 +25,9 @@ impl<S> ClusterNode<S> {
         match result {
             _ if !self.backlog.awaits(first) => {}
             Ok(entries) => self.backlog.fill(entries),
-            Err(problem) => self.stop = Some(format!("the log can't be read: {problem}. {}", rejoin()).into()),
+            Err(problem) => {
+                self.stop = Some(format!("the log can't be read: {problem}. {}", rejoin()).into())
+            }
         }
     }
 
@@ -40,17 +43,33 @@ impl<S> ClusterNode<S> {
 
     /// Record that applied entries can't be read for a peer, which then gets a snapshot from memory instead.
     pub fn log_unreadable(&mut self, index: u64, problem: &str) {
-        if self.snapshots.replace_log(&self.raft, self.serving.replica_to_copy()) {
+        if self
+            .snapshots
+            .replace_log(&self.raft, self.serving.replica_to_copy())
+        {
             let text = format!("{problem}, so a snapshot from memory replaces it; check the disk");
-            self.event(Level::Error, "log_unreadable", &text, vec![("index", Value::plain(index))]);
+            self.event(
+                Level::Error,
+                "log_unreadable",
+                &text,
+                vec![("index", Value::plain(index))],
+            );
         }
     }
 
     /// Record that a stored snapshot is unusable. The node makes a new one from memory.
     pub fn snapshot_damaged(&mut self, index: u64, problem: &str) {
-        if self.snapshots.file_is_bad(&self.raft, self.serving.replica_to_copy(), index) {
+        if self
+            .snapshots
+            .file_is_bad(&self.raft, self.serving.replica_to_copy(), index)
+        {
             let text = format!("{problem}, so a new snapshot is made from memory; check the disk");
-            self.event(Level::Error, "snapshot_damaged", &text, vec![("index", Value::plain(index))]);
+            self.event(
+                Level::Error,
+                "snapshot_damaged",
+                &text,
+                vec![("index", Value::plain(index))],
+            );
         }
     }
 
@@ -62,12 +81,19 @@ impl<S> ClusterNode<S> {
     /// Record whether the log has no room for more entries, and the cause.
     pub fn disk_full(&mut self, is_full: bool, cause: &str, now: u64) {
         self.has_shortage = is_full;
-        let (is_full, cause) =
-            if !is_full && self.eighths >= log_room::FULL { (true, LOG_FULL) } else { (is_full, cause) };
+        let (is_full, cause) = if !is_full && self.eighths >= log_room::FULL {
+            (true, LOG_FULL)
+        } else {
+            (is_full, cause)
+        };
         self.raft.disk_full(is_full, now);
         self.snapshots.disk_full(is_full);
         if !is_full {
-            self.disconnect.extend(take(&mut self.refused_while_full).into_iter().map(|it| (it, SNAPSHOT_REJECTED)));
+            self.disconnect.extend(
+                take(&mut self.refused_while_full)
+                    .into_iter()
+                    .map(|it| (it, SNAPSHOT_REJECTED)),
+            );
         }
         self.serving.set_full(is_full, cause, Vec::new());
     }
@@ -77,7 +103,8 @@ impl<S> ClusterNode<S> {
         self.has_shortage = true;
         self.snapshots.log_is_bad();
         self.raft.disk_full(true, now);
-        self.serving.set_full(true, LOG_GONE, self.proposals.take_unsynced(&self.raft));
+        self.serving
+            .set_full(true, LOG_GONE, self.proposals.take_unsynced(&self.raft));
     }
 
     pub fn log_room(&self) -> &LogRoom {

@@ -15,21 +15,29 @@ use crate::storage::directory::rejoin;
 use crate::storage::stop_files::StopFile;
 
 const TOKENS_PER_MS: u64 = 1 << 20;
-const UPGRADE_PENDING: &str = "the table version can't rise until every node is upgraded and connected";
-const RISEN: &str = "the table version has risen; older releases can't join or open this data any more";
+const UPGRADE_PENDING: &str =
+    "the table version can't rise until every node is upgraded and connected";
+const RISEN: &str =
+    "the table version has risen; older releases can't join or open this data any more";
 const TOO_OLD: &str = "the table version has risen, and this peer doesn't support it";
 
 impl<S> ClusterNode<S> {
     /// Handle the turn's input and timers, and return what to save and send. `apply` must follow.
     pub fn end_turn(&mut self, now: u64) -> NodeEffects {
         // This waits for the next turn, so that whoever follows the log can still read what was applied.
-        self.raft.evict(self.replica().index, self.settings.policy.cached_bytes);
-        self.raft.set_leaving(self.serving.is_draining && !self.settings.is_durable_alone);
+        self.raft
+            .evict(self.replica().index, self.settings.policy.cached_bytes);
+        self.raft
+            .set_leaving(self.serving.is_draining && !self.settings.is_durable_alone);
         self.see_room(now);
         self.raft.tick(now);
         self.serving.run_timers(now);
         self.update_leader(now);
-        let term = if self.raft.is_leader() { self.raft.term } else { 0 };
+        let term = if self.raft.is_leader() {
+            self.raft.term
+        } else {
+            0
+        };
         if std::mem::replace(&mut self.leading_term, term) != term {
             self.proposals = Proposals::default();
             if term > 0 {
@@ -41,17 +49,31 @@ impl<S> ClusterNode<S> {
         if term > 0 {
             self.propose(now);
             if self.serving.mode.term_version < self.settings.table_version {
-                self.versions.raise_if_possible(&mut self.raft, &self.members, self.serving.mode.term_version, now);
+                self.versions.raise_if_possible(
+                    &mut self.raft,
+                    &self.members,
+                    self.serving.mode.term_version,
+                    now,
+                );
             }
         }
         self.serving.mode.is_handing_over = self.raft.transfer_target().is_some();
         let effects = self.raft.take(now);
         self.backlog.add(effects.committed);
         let is_paused = self.is_paused();
-        if let Some(save) = effects.save.as_ref().filter(|save| !save.entries.is_empty()) {
+        if let Some(save) = effects
+            .save
+            .as_ref()
+            .filter(|save| !save.entries.is_empty())
+        {
             self.snapshots.room.saved(&save.entries, now);
         }
-        outgoing.extend(self.backlog.sendable(effects.now, is_paused).into_iter().map(Outgoing::Raft));
+        outgoing.extend(
+            self.backlog
+                .sendable(effects.now, is_paused)
+                .into_iter()
+                .map(Outgoing::Raft),
+        );
         NodeEffects {
             save: effects.save,
             install: self.file_to_install.take(),
@@ -65,8 +87,14 @@ impl<S> ClusterNode<S> {
     }
 
     pub(super) fn update_leader(&mut self, now: u64) {
-        self.serving
-            .update_leader(&Leadership { raft: &self.raft, members: &self.members, versions: &self.versions }, now);
+        self.serving.update_leader(
+            &Leadership {
+                raft: &self.raft,
+                members: &self.members,
+                versions: &self.versions,
+            },
+            now,
+        );
     }
 
     fn take_disconnects(&mut self) -> Vec<(u64, &'static str)> {
@@ -74,8 +102,13 @@ impl<S> ClusterNode<S> {
         let last_term = self.raft.log.last_term();
         if std::mem::replace(&mut self.peers_checked_in, last_term) != last_term {
             let (version, _) = self.table_versions();
-            let old_peers = self.members.hellos.iter().filter(|hello| hello.versions.1 < version);
-            self.disconnect.extend(old_peers.map(|hello| (hello.node_id, TOO_OLD)));
+            let old_peers = self
+                .members
+                .hellos
+                .iter()
+                .filter(|hello| hello.versions.1 < version);
+            self.disconnect
+                .extend(old_peers.map(|hello| (hello.node_id, TOO_OLD)));
         }
         take(&mut self.disconnect).into_iter().collect()
     }
@@ -87,7 +120,11 @@ impl<S> ClusterNode<S> {
         self.successor.update(&self.raft, replica);
         self.readiness.update(&self.raft, replica.index);
         let effects = NodeEffects {
-            make_snapshot: self.snapshots.advance(&mut self.raft, self.serving.replica_to_copy(), now),
+            make_snapshot: self.snapshots.advance(
+                &mut self.raft,
+                self.serving.replica_to_copy(),
+                now,
+            ),
             compacted: self.snapshots.compacted.take(),
             read_entries: self.backlog.take_unread(),
             stop: self.why_stop(),
@@ -113,27 +150,62 @@ impl<S> ClusterNode<S> {
     fn wake_at(&self, now: u64) -> u64 {
         let (raft, queue) = (&self.raft, &self.serving.mode.queue);
         let has_to_propose = !self.is_paused() && self.proposals.is_due(raft, &self.callers, queue);
-        if has_to_propose || self.snapshots.is_copying() || (self.backlog.is_ready() && self.may_apply()) {
+        if has_to_propose
+            || self.snapshots.is_copying()
+            || (self.backlog.is_ready() && self.may_apply())
+        {
             return now;
         }
         // If Raft accepts no entry now, a sync or a message will change that, and cause a turn.
-        let tick_ns = if raft.may_propose() { self.tick_at(now) } else { NEVER };
+        let tick_ns = if raft.may_propose() {
+            self.tick_at(now)
+        } else {
+            NEVER
+        };
         let raft_ns = raft.wake_ns().unwrap_or(NEVER);
-        let pause_ns = if self.is_paused() { self.snapshots.room.until_ns } else { NEVER };
-        let retry_ns = if self.snapshots.is_under_way() { NEVER } else { self.snapshots.retry_ns };
-        self.proposals.wake_ns(raft, &self.callers, queue).min(tick_ns).min(raft_ns).min(pause_ns).min(retry_ns)
+        let pause_ns = if self.is_paused() {
+            self.snapshots.room.until_ns
+        } else {
+            NEVER
+        };
+        let retry_ns = if self.snapshots.is_under_way() {
+            NEVER
+        } else {
+            self.snapshots.retry_ns
+        };
+        self.proposals
+            .wake_ns(raft, &self.callers, queue)
+            .min(tick_ns)
+            .min(raft_ns)
+            .min(pause_ns)
+            .min(retry_ns)
     }
 
     // The log
 
     fn begin_term(&mut self, now: u64) {
-        let version = self.versions.for_new_term(&self.raft, &self.members, self.serving.replica());
+        let version = self
+            .versions
+            .for_new_term(&self.raft, &self.members, self.serving.replica());
         if version < self.settings.table_version {
-            self.event(Level::Info, "upgrade_pending", UPGRADE_PENDING, vec![("table_version", Value::plain(version))]);
+            self.event(
+                Level::Info,
+                "upgrade_pending",
+                UPGRADE_PENDING,
+                vec![("table_version", Value::plain(version))],
+            );
         } else if version > self.table_versions().0 {
-            self.event(Level::Info, "table_version", RISEN, vec![("version", Value::plain(version))]);
+            self.event(
+                Level::Info,
+                "table_version",
+                RISEN,
+                vec![("version", Value::plain(version))],
+            );
         }
-        (self.serving.mode.leading_term, self.serving.mode.term_version) = (self.leading_term, version);
+        (
+            self.serving.mode.leading_term,
+            self.serving.mode.term_version,
+        ) = (self.leading_term, version);
         let noop = Noop {
             table_version: version,
             failover_grace_ms: self.settings.failover_grace_ms,
@@ -148,7 +220,8 @@ impl<S> ClusterNode<S> {
     fn propose(&mut self, now: u64) {
         if !self.is_paused() {
             let (queue, table) = self.serving.queue_and_table();
-            self.proposals.propose(&mut self.raft, &self.callers, queue, table, now);
+            self.proposals
+                .propose(&mut self.raft, &self.callers, queue, table, now);
         }
         if self.tick_at(now) <= now && self.raft.may_propose() {
             self.proposals.tick(&mut self.raft, now);
@@ -160,17 +233,26 @@ impl<S> ClusterNode<S> {
         if self.leading_term == 0 || !self.backlog.is_empty() || self.serving.mode.queue.size > 0 {
             return NEVER;
         }
-        self.proposals.tick_at(&self.raft, self.replica().table.wake_at(), now)
+        self.proposals
+            .tick_at(&self.raft, self.replica().table.wake_at(), now)
     }
 
     /// Apply committed entries, up to a limit that keeps the node responsive to its peers.
     fn apply_backlog(&mut self, now: u64) {
         let mut work = 0;
         while work < TURN_WORK_MAX && self.stop.is_none() && self.may_apply() {
-            let Some(entry) = self.backlog.take() else { break };
+            let Some(entry) = self.backlog.take() else {
+                break;
+            };
             if let Err(problem) = self.apply_entry(&entry, now) {
-                self.stop =
-                    Some(format!("entry {} of the log can't be applied: {problem}. {}", entry.index, rejoin()).into());
+                self.stop = Some(
+                    format!(
+                        "entry {} of the log can't be applied: {problem}. {}",
+                        entry.index,
+                        rejoin()
+                    )
+                    .into(),
+                );
             }
             work += self.replica().table.work + self.replica().table.requests;
         }
@@ -197,7 +279,8 @@ impl<S> ClusterNode<S> {
             let expected = serving.mode.queue.requests + requests.max(answered.len());
             let took_ns = self.raft.cluster_time(now_ns) - entry.stamp;
             let heard_ns = |number| Some(serving.connections[serving.handle_of(number)?].heard_ns);
-            self.callers.answered(answered, expected, took_ns, now_ns, heard_ns);
+            self.callers
+                .answered(answered, expected, took_ns, now_ns, heard_ns);
         }
         Ok(())
     }

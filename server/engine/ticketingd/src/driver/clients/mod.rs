@@ -60,21 +60,36 @@ impl Clients {
                     Err(error) => format!("no client can be accepted: {}", ticketing_node::explain(&error)),
                 };
                 let fields = || vec![("resource", Value::text("files"))];
-                self.log.limited(now, Level::Warning, "limit_reached", &problem, fields);
+                self.log
+                    .limited(now, Level::Warning, "limit_reached", &problem, fields);
             }
         }
     }
 
-    fn open(&mut self, registry: &Registry, core: &mut impl Core, accepted: Accepted, is_unix: bool, now: u64) {
+    fn open(
+        &mut self,
+        registry: &Registry,
+        core: &mut impl Core,
+        accepted: Accepted,
+        is_unix: bool,
+        now: u64,
+    ) {
         let (transport, tls) = match &self.tls {
             _ if is_unix => ("unix", None),
             Some(configs) => ("tls", Some(configs.clone())),
             None => ("tcp", None),
         };
         let dispatcher = core.dispatcher();
-        let handle =
-            dispatcher.open(Socket::new(accepted.stream, tls), accepted.peer, transport, system::random(), now);
-        dispatcher.connections[handle].socket.register(registry, Source::Client(handle).into());
+        let handle = dispatcher.open(
+            Socket::new(accepted.stream, tls),
+            accepted.peer,
+            transport,
+            system::random(),
+            now,
+        );
+        dispatcher.connections[handle]
+            .socket
+            .register(registry, Source::Client(handle).into());
     }
 
     /// Greet a connection that the relays have handed over.
@@ -82,19 +97,35 @@ impl Clients {
         match arrival {
             Arrival::Unrelayed(accepted) => self.open(registry, core, accepted, false, now),
             Arrival::Relayed(socket, address) => {
-                let (dispatcher, transport) = (core.dispatcher(), self.tls.as_ref().map_or("tcp", |_| "tls"));
+                let (dispatcher, transport) = (
+                    core.dispatcher(),
+                    self.tls.as_ref().map_or("tcp", |_| "tls"),
+                );
                 let handle = dispatcher.open(socket, address, transport, system::random(), now);
                 dispatcher.connections[handle].is_relayed = true;
-                dispatcher.connections[handle].socket.reregister(registry, Source::Client(handle).into());
+                dispatcher.connections[handle]
+                    .socket
+                    .reregister(registry, Source::Client(handle).into());
             }
         }
     }
 
     /// Read from each queued client once, and return the number of bytes. `busy` clients share `SHARED_BYTES`.
-    pub fn read_requests(&mut self, core: &mut impl Core, buffer: &mut [u8], busy: usize, now: u64) -> usize {
-        let (room, mut total) = ((SHARED_BYTES / busy.max(1)).clamp(SMALL_READ_BYTES, self.pace.part_bytes), 0);
+    pub fn read_requests(
+        &mut self,
+        core: &mut impl Core,
+        buffer: &mut [u8],
+        busy: usize,
+        now: u64,
+    ) -> usize {
+        let (room, mut total) = (
+            (SHARED_BYTES / busy.max(1)).clamp(SMALL_READ_BYTES, self.pace.part_bytes),
+            0,
+        );
         for _ in 0..self.queues.clients.len() {
-            let Some(handle) = self.queues.clients.pop_front() else { break };
+            let Some(handle) = self.queues.clients.pop_front() else {
+                break;
+            };
             total += self.read(core, buffer, handle, room, now);
             if total >= TURN_BYTES {
                 break;
@@ -105,7 +136,9 @@ impl Clients {
 
     pub fn read_handshakes(&mut self, core: &mut impl Core, buffer: &mut [u8], now: u64) {
         for _ in 0..self.queues.handshakes.len() {
-            let Some(handle) = self.queues.handshakes.pop_front() else { break };
+            let Some(handle) = self.queues.handshakes.pop_front() else {
+                break;
+            };
             self.read(core, buffer, handle, SMALL_READ_BYTES, now);
             if clock_ns() > now + HANDSHAKES_NS {
                 break;
@@ -122,9 +155,21 @@ impl Clients {
     }
 
     /// Pass up to `room` bytes from a queued connection to the dispatcher, and return their number.
-    fn read(&mut self, core: &mut impl Core, buffer: &mut [u8], handle: u32, room: usize, now: u64) -> usize {
+    fn read(
+        &mut self,
+        core: &mut impl Core,
+        buffer: &mut [u8],
+        handle: u32,
+        room: usize,
+        now: u64,
+    ) -> usize {
         // The connection may have been closed or paused since it joined the queue.
-        if !core.dispatcher().connections.get(handle).is_some_and(|connection| connection.socket.is_queued) {
+        if !core
+            .dispatcher()
+            .connections
+            .get(handle)
+            .is_some_and(|connection| connection.socket.is_queued)
+        {
             return 0;
         }
         let room = room.min(core.dispatcher().part_bytes(handle));
@@ -140,7 +185,8 @@ impl Clients {
         let socket = &mut connection.socket;
         let was_securing = socket.is_securing();
         let result = socket.read(&mut buffer[..room]);
-        let (has_ended, is_securing, wants_write) = (socket.has_ended, socket.is_securing(), socket.wants_write());
+        let (has_ended, is_securing, wants_write) =
+            (socket.has_ended, socket.is_securing(), socket.wants_write());
         let is_unfinished = has_ended && is_securing && socket.has_spoken();
         let bytes = *result.as_ref().unwrap_or(&0);
         if was_securing && !is_securing {
@@ -151,7 +197,10 @@ impl Clients {
         }
         match result {
             Err(error) => core.dispatcher().tls_failed(handle, &explain(&error), now),
-            Ok(_) if is_unfinished => core.dispatcher().tls_failed(handle, "the handshake was not finished", now),
+            Ok(_) if is_unfinished => {
+                core.dispatcher()
+                    .tls_failed(handle, "the handshake was not finished", now)
+            }
             Ok(_) if has_ended => core.dispatcher().eof(handle, now),
             Ok(_) if wants_write => core.dispatcher().announce(handle),
             Ok(_) => {}

@@ -14,7 +14,9 @@ pub struct Pace {
 
 impl Default for Pace {
     fn default() -> Self {
-        Pace { part_bytes: PART_BYTES }
+        Pace {
+            part_bytes: PART_BYTES,
+        }
     }
 }
 
@@ -24,8 +26,8 @@ impl Pace {
         if bytes >= PART_BYTES_MIN {
             // Parts grow slowly, because expensive requests tend to come in bursts.
             let most = PART_BYTES.min(2 * self.part_bytes);
-            self.part_bytes =
-                (bytes as u64 * PART_NS / took_ns.max(1)).clamp(PART_BYTES_MIN as u64, most as u64) as usize;
+            self.part_bytes = (bytes as u64 * PART_NS / took_ns.max(1))
+                .clamp(PART_BYTES_MIN as u64, most as u64) as usize;
         }
     }
 }

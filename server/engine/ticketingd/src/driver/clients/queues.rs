@@ -23,13 +23,21 @@ impl Queues {
     /// Add a connection if it should be read.
     pub fn offer(&mut self, dispatcher: &mut Dispatcher<Socket, impl Mode>, handle: u32) {
         let connection = &mut dispatcher.connections[handle];
-        if connection.socket.may_have_input() && !connection.socket.is_queued && connection.state != State::Paused {
+        if connection.socket.may_have_input()
+            && !connection.socket.is_queued
+            && connection.state != State::Paused
+        {
             if connection.socket.awaits_signature() {
                 self.unsigned.insert((connection.number, handle));
                 return;
             }
             connection.socket.is_queued = true;
-            if connection.is_in_handshake() { &mut self.handshakes } else { &mut self.clients }.push_back(handle);
+            if connection.is_in_handshake() {
+                &mut self.handshakes
+            } else {
+                &mut self.clients
+            }
+            .push_back(handle);
         }
     }
 

@@ -93,16 +93,25 @@ impl Caller {
 
     /// Send what the socket takes of the response and of TLS's own output.
     fn write(&mut self, registry: &Registry, now: u64) {
-        let unsent = if let Step::Writing(response) = &self.step { response.unsent() } else { &[] };
+        let unsent = if let Step::Writing(response) = &self.step {
+            response.unsent()
+        } else {
+            &[]
+        };
         if !self.may_write || (unsent.is_empty() && !self.socket.wants_write()) {
             return;
         }
         let (bytes, is_full) = self.socket.write(unsent);
-        self.socket.await_room(registry, Source::Caller(self.number).into(), is_full);
+        self.socket
+            .await_room(registry, Source::Caller(self.number).into(), is_full);
         self.may_write = !is_full;
         if let Step::Writing(response) = &mut self.step {
             response.advance(bytes);
-            self.until_ns = if bytes > 0 { now + TIMEOUT_NS } else { self.until_ns };
+            self.until_ns = if bytes > 0 {
+                now + TIMEOUT_NS
+            } else {
+                self.until_ns
+            };
             if response.unsent().is_empty() && !is_full {
                 self.socket.end_writing();
                 (self.step, self.lane) = (Step::Closing, None);
@@ -123,7 +132,11 @@ pub struct Admin {
 }
 
 impl Admin {
-    pub fn listen(settings: &AdminSettings, tls: Option<Arc<Configs>>, log: Logger) -> Result<Self, Failure> {
+    pub fn listen(
+        settings: &AdminSettings,
+        tls: Option<Arc<Configs>>,
+        log: Logger,
+    ) -> Result<Self, Failure> {
         Ok(Admin {
             listeners: Listener::bind_all_private("--admin-listen", &settings.listen)?,
             guard: Guard::new(&settings.secrets, &host_name()),
@@ -141,25 +154,39 @@ impl Admin {
     }
 
     pub fn on_event(&mut self, number: u32, event: &Event) {
-        if let Some(caller) = self.callers.iter_mut().find(|caller| caller.number == number) {
+        if let Some(caller) = self
+            .callers
+            .iter_mut()
+            .find(|caller| caller.number == number)
+        {
             caller.may_write |= caller.socket.on_event(event);
         }
     }
 
     /// Extend the connections' timeouts by a time in which the server couldn't run.
     pub fn discount_stall(&mut self, stall_ns: u64) {
-        self.callers.iter_mut().for_each(|caller| caller.until_ns += stall_ns);
+        self.callers
+            .iter_mut()
+            .for_each(|caller| caller.until_ns += stall_ns);
     }
 
     /// Do a bounded amount of work, and return when to call again. The core must have ended its turn.
-    pub fn turn(&mut self, registry: &Registry, core: &mut impl Backend, loop_lag_ns: u64, now: u64) -> u64 {
+    pub fn turn(
+        &mut self,
+        registry: &Registry,
+        core: &mut impl Backend,
+        loop_lag_ns: u64,
+        now: u64,
+    ) -> u64 {
         let mut due_ns = self.accept(registry, now);
         if self.callers.is_empty() {
             return due_ns;
         }
         let end_ns = clock_ns() + TURN_NS;
         for left in (0..self.callers.len()).rev() {
-            let Some(mut caller) = self.callers.pop_front() else { break };
+            let Some(mut caller) = self.callers.pop_front() else {
+                break;
+            };
             let had_place = caller.lane.is_some();
             let next_ns = self.serve(&mut caller, registry, core, loop_lag_ns, now);
             if had_place && (caller.lane.is_none() || next_ns.is_none()) {
@@ -180,15 +207,36 @@ impl Admin {
     fn accept(&mut self, registry: &Registry, now: u64) -> u64 {
         for place in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
-                let Ok(Some(accepted)) = self.listeners[place].accept() else { break };
-                let most = if accepted.fits { CONNECTIONS_MAX } else { share(KEPT_FOR_ADMIN) };
+                let Ok(Some(accepted)) = self.listeners[place].accept() else {
+                    break;
+                };
+                let most = if accepted.fits {
+                    CONNECTIONS_MAX
+                } else {
+                    share(KEPT_FOR_ADMIN)
+                };
                 while self.callers.len() >= most && self.evict() {}
                 if self.callers.len() < most {
-                    self.open(accepted, self.listeners[place].address.is_unix(), registry, now);
+                    self.open(
+                        accepted,
+                        self.listeners[place].address.is_unix(),
+                        registry,
+                        now,
+                    );
                 } else {
-                    let resource = if accepted.fits { "admin_connections" } else { "files" };
+                    let resource = if accepted.fits {
+                        "admin_connections"
+                    } else {
+                        "files"
+                    };
                     let fields = || vec![("resource", Value::text(resource))];
-                    self.log.limited(now, Level::Warning, "limit_reached", "an admin connection was closed", fields);
+                    self.log.limited(
+                        now,
+                        Level::Warning,
+                        "limit_reached",
+                        "an admin connection was closed",
+                        fields,
+                    );
                 }
             }
         }
@@ -200,19 +248,39 @@ impl Admin {
 
     /// Close the oldest connection that has no call, so that idle ones can't keep an operator out.
     fn evict(&mut self) -> bool {
-        let idle = self.callers.iter().enumerate().filter(|(_, caller)| !caller.has_call());
-        let oldest = idle.min_by_key(|(_, caller)| (!matches!(caller.step, Step::Closing), caller.until_ns));
-        oldest.map(|(place, _)| place).and_then(|place| self.callers.remove(place)).is_some()
+        let idle = self
+            .callers
+            .iter()
+            .enumerate()
+            .filter(|(_, caller)| !caller.has_call());
+        let oldest =
+            idle.min_by_key(|(_, caller)| (!matches!(caller.step, Step::Closing), caller.until_ns));
+        oldest
+            .map(|(place, _)| place)
+            .and_then(|place| self.callers.remove(place))
+            .is_some()
     }
 
     fn open(&mut self, accepted: Accepted, is_unix: bool, registry: &Registry, now: u64) {
         let tls = self.tls.clone().filter(|_| !is_unix);
-        let peer = Peer { address: accepted.peer, certified_name: None, may_be_rebound: !is_unix && tls.is_none() };
+        let peer = Peer {
+            address: accepted.peer,
+            certified_name: None,
+            may_be_rebound: !is_unix && tls.is_none(),
+        };
         let (number, mut socket) = (self.next_number, Socket::new(accepted.stream, tls));
         self.next_number = (number + 1) % Source::NUMBERS;
         socket.register(registry, Source::Caller(number).into());
         let (step, until_ns) = (Step::Reading(Reader::default()), now + TIMEOUT_NS);
-        self.callers.push_back(Caller { number, socket, peer, step, lane: None, until_ns, may_write: true });
+        self.callers.push_back(Caller {
+            number,
+            socket,
+            peer,
+            step,
+            lane: None,
+            until_ns,
+            may_write: true,
+        });
     }
 
     /// Move a connection on by one step. Return when it is due again, or None if it is finished.
@@ -228,7 +296,9 @@ impl Admin {
             self.read(caller, now);
         }
         caller.step = match std::mem::replace(&mut caller.step, Step::Closing) {
-            Step::Queued(request) if Lane::of(request.method).is_none_or(|lane| self.has_place(lane)) => {
+            Step::Queued(request)
+                if Lane::of(request.method).is_none_or(|lane| self.has_place(lane)) =>
+            {
                 caller.lane = Lane::of(request.method);
                 Step::Running(Box::new(Call::new(request)))
             }
@@ -236,8 +306,17 @@ impl Admin {
         };
         if let Step::Running(call) = &mut caller.step {
             let uptime_ns = now.saturating_sub(self.started_ns);
-            let Admin { log, is_stop_asked, .. } = self;
-            match call.step(&mut Host { core, log, now, uptime_ns, loop_lag_ns, is_stop_asked }) {
+            let Admin {
+                log, is_stop_asked, ..
+            } = self;
+            match call.step(&mut Host {
+                core,
+                log,
+                now,
+                uptime_ns,
+                loop_lag_ns,
+                is_stop_asked,
+            }) {
                 Progress::Pending(due_ns) => return Some(due_ns),
                 Progress::Done(response) => {
                     (caller.step, caller.until_ns) = (Step::Writing(response), now + TIMEOUT_NS)
@@ -255,7 +334,11 @@ impl Admin {
     }
 
     fn has_place(&self, lane: Lane) -> bool {
-        self.callers.iter().filter(|caller| caller.lane == Some(lane)).count() < lane.places()
+        self.callers
+            .iter()
+            .filter(|caller| caller.lane == Some(lane))
+            .count()
+            < lane.places()
     }
 
     /// Read once. Input after the request is discarded.
@@ -264,21 +347,37 @@ impl Admin {
         let bytes = caller.socket.read(&mut buffer).unwrap_or_else(|error| {
             let text = explain(&error).replace("--tls-", "--admin-tls-");
             let fields = || vec![("peer", Value::text(&caller.peer.address))];
-            self.log.limited(now, Level::Warning, "tls_failed", &text, fields);
+            self.log
+                .limited(now, Level::Warning, "tls_failed", &text, fields);
             (caller.step, caller.lane) = (Step::Closing, None);
             0
         });
-        let (Step::Reading(reader), 1..) = (&mut caller.step, bytes) else { return };
+        let (Step::Reading(reader), 1..) = (&mut caller.step, bytes) else {
+            return;
+        };
         if caller.peer.certified_name.is_none() {
-            let names = caller.socket.peer_certificate().and_then(Certificate::parse).map(|it| it.common_names());
-            caller.peer.certified_name = names.filter(|names| !names.is_empty()).map(|names| names.join(","));
+            let names = caller
+                .socket
+                .peer_certificate()
+                .and_then(Certificate::parse)
+                .map(|it| it.common_names());
+            caller.peer.certified_name = names
+                .filter(|names| !names.is_empty())
+                .map(|names| names.join(","));
         }
         match reader.feed(&buffer[..bytes], &self.guard, &caller.peer) {
             Ok(None) => {}
-            Ok(Some(request)) => (caller.step, caller.until_ns) = (Step::Queued(request), now + QUEUED_NS),
+            Ok(Some(request)) => {
+                (caller.step, caller.until_ns) = (Step::Queued(request), now + QUEUED_NS)
+            }
             Err(denial) => {
-                let Denial { response, text, fields } = *denial;
-                self.log.limited(now, Level::Warning, "admin_denied", &text, || fields);
+                let Denial {
+                    response,
+                    text,
+                    fields,
+                } = *denial;
+                self.log
+                    .limited(now, Level::Warning, "admin_denied", &text, || fields);
                 caller.step = Step::Writing(response);
             }
         }

@@ -65,7 +65,11 @@ pub struct Console {
 impl Console {
     pub fn new(core: &impl Backend, has_actions: bool) -> Self {
         let replay_until = core.log_indexes().last;
-        Console { actions_off: if has_actions { "" } else { ACTIONS_OFF }, replay_until, ..Console::default() }
+        Console {
+            actions_off: if has_actions { "" } else { ACTIONS_OFF },
+            replay_until,
+            ..Console::default()
+        }
     }
 
     /// Do a bounded amount of work. An answer may last only for this turn, so `go_on` must follow for all visitors.
@@ -75,19 +79,34 @@ impl Console {
             let log = host.core.log_indexes();
             let is_replaying = log.applied < self.replay_until.min(log.last);
             if !is_replaying {
-                self.history.add(host.core.view().table(), &host.core.view().mode.totals(), now);
+                self.history.add(
+                    host.core.view().table(),
+                    &host.core.view().mode.totals(),
+                    now,
+                );
             }
-            self.sample_at_ns = now + if is_replaying { INTERVAL_NS / 10 } else { INTERVAL_NS };
+            self.sample_at_ns = now
+                + if is_replaying {
+                    INTERVAL_NS / 10
+                } else {
+                    INTERVAL_NS
+                };
         }
         self.answers.retain(|answer| now <= answer.until_ns);
         if now >= self.slice_at_ns {
             self.run_slice(host);
         }
-        self.due_ns = if self.running.is_some() { self.slice_at_ns } else { self.sample_at_ns };
+        self.due_ns = if self.running.is_some() {
+            self.slice_at_ns
+        } else {
+            self.sample_at_ns
+        };
     }
 
     fn run_slice(&mut self, host: &Host<impl Backend>) {
-        let Some((query, running, cost_ns)) = &mut self.running else { return };
+        let Some((query, running, cost_ns)) = &mut self.running else {
+            return;
+        };
         let (end_ns, begun_ns) = (clock_ns() + SLICE_NS, cpu_clock_ns());
         let mut fields = running.step(host, &self.history, self.actions_off);
         while fields.is_none() && clock_ns() < end_ns {
@@ -97,7 +116,11 @@ impl Console {
         (*cost_ns, self.slice_at_ns) = (*cost_ns + took_ns, clock_ns() + took_ns);
         let Some(fields) = fields else { return };
         // Only a list of keys says how old it is.
-        let fresh_ns = if matches!(query, Query::Keys { .. }) { fresh_for_ns(*cost_ns) } else { 0 };
+        let fresh_ns = if matches!(query, Query::Keys { .. }) {
+            fresh_for_ns(*cost_ns)
+        } else {
+            0
+        };
         self.answers.truncate(ANSWERS_MAX - 1);
         self.answers.push_front(Answer {
             query: query.clone(),
@@ -109,15 +132,25 @@ impl Console {
     }
 
     /// Return the response to a request, or None if it has to wait for a later turn.
-    pub fn go_on(&mut self, request: &Request, work: &mut Work, host: &mut Host<impl Backend>) -> Option<Vec<u8>> {
+    pub fn go_on(
+        &mut self,
+        request: &Request,
+        work: &mut Work,
+        host: &mut Host<impl Backend>,
+    ) -> Option<Vec<u8>> {
         match work {
             Work::Query(query) => {
                 if let Some(answer) = self.answers.iter().find(|answer| answer.query == *query) {
                     let age = ("age_s", seconds((host.now - answer.made_ns) / MS));
-                    let fields = answer.fields.clone().with_all(matches!(query, Query::Keys { .. }).then_some(age));
+                    let fields = answer
+                        .fields
+                        .clone()
+                        .with_all(matches!(query, Query::Keys { .. }).then_some(age));
                     return Some(request.response(OK, JSON, &fields));
                 }
-                self.running.get_or_insert_with(|| (query.clone(), Running::new(query.clone(), host.core), 0));
+                self.running.get_or_insert_with(|| {
+                    (query.clone(), Running::new(query.clone(), host.core), 0)
+                });
                 self.due_ns = self.due_ns.min(self.slice_at_ns);
             }
             Work::Action(action) => match action.step(host) {
@@ -141,14 +174,23 @@ pub fn refused(request: &Request, refusal: &Refusal) -> Vec<u8> {
 }
 
 /// Return the address that the consoles of other nodes link to, or nothing.
-pub fn announced<'a>(listening: impl Iterator<Item = &'a Address>, cluster: &ClusterSettings) -> String {
-    let address =
-        match (listening.min_by_key(|address| address.is_local()), &cluster.clients[usize::from(cluster.slot)]) {
-            (Some(wildcard @ Address::Tcp(_, port)), Address::Tcp(host, _)) if wildcard.reachable() != *wildcard => {
-                Address::Tcp(host.clone(), *port).to_string()
-            }
-            (address, _) => address.map_or(String::new(), Address::to_string),
-        };
+pub fn announced<'a>(
+    listening: impl Iterator<Item = &'a Address>,
+    cluster: &ClusterSettings,
+) -> String {
+    let address = match (
+        listening.min_by_key(|address| address.is_local()),
+        &cluster.clients[usize::from(cluster.slot)],
+    ) {
+        (Some(wildcard @ Address::Tcp(_, port)), Address::Tcp(host, _))
+            if wildcard.reachable() != *wildcard =>
+        {
+            Address::Tcp(host.clone(), *port).to_string()
+        }
+        (address, _) => address.map_or(String::new(), Address::to_string),
+    };
     // A card has one byte for the length.
-    Some(address).filter(|it| it.len() <= u8::MAX.into()).unwrap_or_default()
+    Some(address)
+        .filter(|it| it.len() <= u8::MAX.into())
+        .unwrap_or_default()
 }

@@ -21,7 +21,9 @@ use crate::driver::os::shortage::{share, KEPT_FOR_HTTP};
 use crate::driver::os::socket::Socket;
 use crate::driver::os::source::Source;
 use crate::driver::os::system;
-use crate::http::{self, Asker, Denial, Guarded, Guards, Page, Request, BAD_REQUEST, JSON, OK, TEXT};
+use crate::http::{
+    self, Asker, Denial, Guarded, Guards, Page, Request, BAD_REQUEST, JSON, OK, TEXT,
+};
 use crate::metrics::{self, Process};
 use crate::settings::Settings;
 use crate::status;
@@ -90,27 +92,58 @@ impl Web {
             pages: status.is_on.then_some(guard),
             console: status.has_console.then(|| Guard::new(admins, "")),
         };
-        let console = status.has_console.then(|| Box::new(Console::new(core, !admins.is_empty())));
-        Web { guards, console, log, started_ns: system::clock_ns(), ..Web::default() }
+        let console = status
+            .has_console
+            .then(|| Box::new(Console::new(core, !admins.is_empty())));
+        Web {
+            guards,
+            console,
+            log,
+            started_ns: system::clock_ns(),
+            ..Web::default()
+        }
     }
 
     /// Return the console if it is on, and the server as its queries and actions see it.
-    fn console<'a, C>(&'a mut self, core: &'a mut C, now: u64) -> Option<(&'a mut Console, Host<'a, C>)> {
+    fn console<'a, C>(
+        &'a mut self,
+        core: &'a mut C,
+        now: u64,
+    ) -> Option<(&'a mut Console, Host<'a, C>)> {
         let console = self.console.as_deref_mut()?;
-        let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
+        let (uptime_ns, loop_lag_ns) = (
+            now.saturating_sub(self.started_ns),
+            self.process.loop_lag_ns,
+        );
         let (log, is_stop_asked) = (&self.log, &mut self.is_stop_asked);
-        Some((console, Host { core, log, now, uptime_ns, loop_lag_ns, is_stop_asked }))
+        Some((
+            console,
+            Host {
+                core,
+                log,
+                now,
+                uptime_ns,
+                loop_lag_ns,
+                is_stop_asked,
+            },
+        ))
     }
 
     pub fn on_event(&mut self, number: u32, event: &Event) {
-        if let Some(visitor) = self.visitors.iter_mut().find(|visitor| visitor.number == number) {
+        if let Some(visitor) = self
+            .visitors
+            .iter_mut()
+            .find(|visitor| visitor.number == number)
+        {
             visitor.may_write |= visitor.socket.on_event(event);
         }
     }
 
     /// Extend the connections' timeouts by a time in which the server couldn't run.
     pub fn discount_stall(&mut self, stall_ns: u64) {
-        self.visitors.iter_mut().for_each(|visitor| visitor.until_ns += stall_ns);
+        self.visitors
+            .iter_mut()
+            .for_each(|visitor| visitor.until_ns += stall_ns);
     }
 
     /// Do a bounded amount of work, and return when to call again.
@@ -120,9 +153,14 @@ impl Web {
             console.turn(&host);
         }
         for _ in 0..self.visitors.len() {
-            let Some(mut visitor) = self.visitors.pop_front() else { break };
-            let is_unread = || matches!(visitor.step, Step::Reading(_)) && visitor.socket.has_input();
-            if (now < visitor.until_ns || is_unread()) && self.serve(&mut visitor, registry, core, now) {
+            let Some(mut visitor) = self.visitors.pop_front() else {
+                break;
+            };
+            let is_unread =
+                || matches!(visitor.step, Step::Reading(_)) && visitor.socket.has_input();
+            if (now < visitor.until_ns || is_unread())
+                && self.serve(&mut visitor, registry, core, now)
+            {
                 due_ns = due_ns.min(match visitor.step {
                     _ if visitor.socket.may_have_input() => now,
                     Step::Waiting(_) => now + NS_PER_SCRAPE,
@@ -131,13 +169,19 @@ impl Web {
                 self.visitors.push_back(visitor);
             }
         }
-        self.console.as_ref().map_or(due_ns, |console| due_ns.min(console.due_ns))
+        self.console
+            .as_ref()
+            .map_or(due_ns, |console| due_ns.min(console.due_ns))
     }
 
     fn accept(&mut self, registry: &Registry, now: u64) -> u64 {
         for listener in &mut self.listeners {
             for accepted in std::iter::from_fn(|| listener.accept().ok()?).take(ACCEPTS_PER_TURN) {
-                let most = if accepted.fits { CONNECTIONS_MAX } else { share(KEPT_FOR_HTTP) };
+                let most = if accepted.fits {
+                    CONNECTIONS_MAX
+                } else {
+                    share(KEPT_FOR_HTTP)
+                };
                 while self.visitors.len() >= most {
                     self.visitors.pop_front();
                 }
@@ -145,7 +189,13 @@ impl Web {
                 self.next_number = (number + 1) % Source::NUMBERS;
                 socket.register(registry, Source::Visitor(number).into());
                 let (step, until_ns) = (Step::Reading(Vec::new()), now + TIMEOUT_NS);
-                self.visitors.push_back(Visitor { number, socket, step, until_ns, may_write: true });
+                self.visitors.push_back(Visitor {
+                    number,
+                    socket,
+                    step,
+                    until_ns,
+                    may_write: true,
+                });
             }
         }
         if self.listeners.iter().any(|listener| listener.is_ready) {
@@ -155,7 +205,13 @@ impl Web {
     }
 
     /// Move a connection on as far as possible. Return false if it is finished.
-    fn serve(&mut self, visitor: &mut Visitor, registry: &Registry, core: &mut impl Backend, now: u64) -> bool {
+    fn serve(
+        &mut self,
+        visitor: &mut Visitor,
+        registry: &Registry,
+        core: &mut impl Backend,
+        now: u64,
+    ) -> bool {
         let Visitor { socket, step, .. } = visitor;
         if socket.may_have_input() {
             let mut buffer = [0; 2048];
@@ -173,7 +229,9 @@ impl Web {
                 *step = self.respond(request, socket, core, now);
             }
         }
-        if let (Step::Working(request, work), Some((console, mut host))) = (&mut *step, self.console(core, now)) {
+        if let (Step::Working(request, work), Some((console, mut host))) =
+            (&mut *step, self.console(core, now))
+        {
             if let Some(response) = console.go_on(request, work, &mut host) {
                 *step = Step::Writing(response);
             }
@@ -195,51 +253,89 @@ impl Web {
         }
     }
 
-    fn respond(&mut self, request: &Request, socket: &Socket, core: &mut impl Backend, now: u64) -> Step {
+    fn respond(
+        &mut self,
+        request: &Request,
+        socket: &Socket,
+        core: &mut impl Backend,
+        now: u64,
+    ) -> Step {
         Step::Writing(match &request.page {
             Page::Error(status, text) => request.response(status, TEXT, text),
             Page::Health => request.response(OK, TEXT, "ok"),
             Page::BadQuery(text) => request.response(BAD_REQUEST, TEXT, text),
             Page::Readiness(wait_s) => {
-                match core.not_ready(now).or_else(|| core.awaited_peer(u64::from(*wait_s) * SECOND, now)) {
+                match core
+                    .not_ready(now)
+                    .or_else(|| core.awaited_peer(u64::from(*wait_s) * SECOND, now))
+                {
                     Some(reason) => request.response("503 Service Unavailable", TEXT, &reason),
                     None => request.response(OK, TEXT, "ready"),
                 }
             }
             Page::Metrics => {
-                let text = self.metrics.get(now, || metrics::render(core, &self.process, &system::usage(), now));
+                let text = self.metrics.get(now, || {
+                    metrics::render(core, &self.process, &system::usage(), now)
+                });
                 request.response(OK, metrics::CONTENT_TYPE, text)
             }
             Page::Guarded(page, asker) => match (*page, self.admit(*page, asker, socket, now)) {
                 (_, Err(denial)) => request.response(denial.status, TEXT, &denial.text),
                 (Guarded::Status, _) => {
-                    let (uptime_ns, loop_lag_ns) = (now.saturating_sub(self.started_ns), self.process.loop_lag_ns);
-                    let text = self.status.get(now, || status::page(core, uptime_ns, loop_lag_ns, now).to_string());
+                    let (uptime_ns, loop_lag_ns) = (
+                        now.saturating_sub(self.started_ns),
+                        self.process.loop_lag_ns,
+                    );
+                    let text = self.status.get(now, || {
+                        status::page(core, uptime_ns, loop_lag_ns, now).to_string()
+                    });
                     request.response(OK, JSON, text)
                 }
                 (Guarded::Asset(asset), _) => request.asset(asset),
                 (Guarded::Query(view), _) => match Query::parse(view, &asker.query) {
-                    Ok(query) => return Step::Working(request.clone(), Box::new(Work::Query(query))),
+                    Ok(query) => {
+                        return Step::Working(request.clone(), Box::new(Work::Query(query)))
+                    }
                     Err(text) => request.response(BAD_REQUEST, TEXT, &text),
                 },
-                (Guarded::Action(method), Ok(caller)) => match Action::parse(method, &asker.query, caller, core) {
-                    Ok(action) => return Step::Working(request.clone(), Box::new(Work::Action(action))),
-                    Err(refusal) => refused(request, &refusal),
-                },
+                (Guarded::Action(method), Ok(caller)) => {
+                    match Action::parse(method, &asker.query, caller, core) {
+                        Ok(action) => {
+                            return Step::Working(request.clone(), Box::new(Work::Action(action)))
+                        }
+                        Err(refusal) => refused(request, &refusal),
+                    }
+                }
             },
         })
     }
 
     /// Check whether a request may have a page, and log a suspicious one. Return the name of an action's secret.
-    fn admit(&self, page: Guarded, asker: &Asker, socket: &Socket, now: u64) -> Result<String, Denial> {
-        let own_address = socket.options().local_addr().ok().and_then(|address| address.as_socket());
+    fn admit(
+        &self,
+        page: Guarded,
+        asker: &Asker,
+        socket: &Socket,
+        now: u64,
+    ) -> Result<String, Denial> {
+        let own_address = socket
+            .options()
+            .local_addr()
+            .ok()
+            .and_then(|address| address.as_socket());
         let is_local = own_address.is_some_and(|address| address.ip().to_canonical().is_loopback());
-        self.guards.admit(page, asker, is_local).map(String::from).inspect_err(|denial| {
-            let Some(event) = denial.event else { return };
-            let fields = || {
-                vec![("path", Value::text(&asker.path)), ("host", Value::Text(asker.host.clone().unwrap_or_default()))]
-            };
-            self.log.limited(now, Level::Warning, event, "", fields);
-        })
+        self.guards
+            .admit(page, asker, is_local)
+            .map(String::from)
+            .inspect_err(|denial| {
+                let Some(event) = denial.event else { return };
+                let fields = || {
+                    vec![
+                        ("path", Value::text(&asker.path)),
+                        ("host", Value::Text(asker.host.clone().unwrap_or_default())),
+                    ]
+                };
+                self.log.limited(now, Level::Warning, event, "", fields);
+            })
     }
 }

@@ -20,7 +20,8 @@ const SKEW_CHECKS: u64 = 3;
 /// A round trip is reported from this length on.
 const SLOW_PEER_NS: u64 = 150 * MS;
 const AGAIN_NS: u64 = 60 * SECOND;
-const MTU: &str = "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels";
+const MTU: &str =
+    "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels";
 
 /// Return the longest round trip to a majority with which a leader is confirmed without a gap.
 fn round_trip_max_ns(timing: &Timing) -> u64 {
@@ -40,15 +41,23 @@ fn limit(timing: &Timing) -> String {
 pub fn too_far(peers: &Peers, raft: &Raft) -> Option<String> {
     let timing = &raft.timing;
     let who = match leader_slot(raft) {
-        None if peers.to_majority_ns(peers.slot()) > round_trip_max_ns(timing) + timing.extra_max_ns => "this node",
+        None if peers.to_majority_ns(peers.slot())
+            > round_trip_max_ns(timing) + timing.extra_max_ns =>
+        {
+            "this node"
+        }
         Some(slot)
-            if !raft.is_leader() && peers.to_majority_ns(slot) >= timing.confirmed_for_ns + raft.timer.extra_ns =>
+            if !raft.is_leader()
+                && peers.to_majority_ns(slot) >= timing.confirmed_for_ns + raft.timer.extra_ns =>
         {
             "the leader"
         }
         _ => return None,
     };
-    Some(format!("the round trip between {who} and a majority is too long: {}", limit(timing)))
+    Some(format!(
+        "the round trip between {who} and a majority is too long: {}",
+        limit(timing)
+    ))
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +84,11 @@ impl Findings {
         Findings {
             clocks: peers.clocks(),
             round_trips_ns: peers.round_trips_ns(),
-            cut_off: raft.cut_off().into_iter().filter_map(|node| raft.configuration().slot_of(node)).collect(),
+            cut_off: raft
+                .cut_off()
+                .into_iter()
+                .filter_map(|node| raft.configuration().slot_of(node))
+                .collect(),
             setback: raft.setbacks.last,
             timing: raft.timing,
             extra_ns: raft.timer.extra_ns,
@@ -94,11 +107,21 @@ pub struct NetworkHealth {
 impl NetworkHealth {
     /// Log what is wrong, and repeat it once a minute. Call this about once a second.
     pub fn check(&mut self, found: Findings, log: &Logger, now: u64) {
-        let warn = |event, text: String, fields: Fields| log.limited(now, Level::Warning, event, &text, || fields);
-        let far = found.clocks.into_iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > SKEW_MS);
+        let warn = |event, text: String, fields: Fields| {
+            log.limited(now, Level::Warning, event, &text, || fields)
+        };
+        let far = found
+            .clocks
+            .into_iter()
+            .filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > SKEW_MS);
         let before = std::mem::take(&mut self.skewed);
         for (slot, ahead_ms) in far {
-            if *self.skewed.entry(slot).or_insert(before.get(&slot).unwrap_or(&0) + 1) == SKEW_CHECKS {
+            if *self
+                .skewed
+                .entry(slot)
+                .or_insert(before.get(&slot).unwrap_or(&0) + 1)
+                == SKEW_CHECKS
+            {
                 let ahead_s = (ahead_ms as f64 / 1e3).round_ties_even() as i64;
                 let text = format!(
                     "the clock of slot {slot} is {} {} this node's. A leader with a fast clock raises all later \
@@ -106,7 +129,14 @@ impl NetworkHealth {
                     show_duration(ahead_s.unsigned_abs() * 1_000),
                     if ahead_s > 0 { "ahead of" } else { "behind" }
                 );
-                warn("clock_skew", text, vec![("slot", Value::plain(slot)), ("ahead_s", Value::plain(ahead_s))]);
+                warn(
+                    "clock_skew",
+                    text,
+                    vec![
+                        ("slot", Value::plain(slot)),
+                        ("ahead_s", Value::plain(ahead_s)),
+                    ],
+                );
             }
         }
         for (slot, delay_ns) in found.round_trips_ns {
@@ -117,28 +147,58 @@ impl NetworkHealth {
             };
             if delay_ns >= SLOW_PEER_NS && self.is_due(trouble, slot, now) {
                 let ms = delay_ns / MS;
-                let text = format!("the round trip to slot {slot} takes {ms} ms; {}", limit(&found.timing));
-                warn("peer_slow", text, vec![("slot", Value::plain(slot)), ("round_trip_ms", Value::plain(ms))]);
+                let text = format!(
+                    "the round trip to slot {slot} takes {ms} ms; {}",
+                    limit(&found.timing)
+                );
+                warn(
+                    "peer_slow",
+                    text,
+                    vec![
+                        ("slot", Value::plain(slot)),
+                        ("round_trip_ms", Value::plain(ms)),
+                    ],
+                );
             }
         }
-        for slot in found.cut_off.into_iter().filter(|&slot| self.is_due(Trouble::CutOff, slot, now)) {
-            let text = format!("slot {slot} answers heartbeats, but receives no log entries; {MTU}");
-            warn("entries_not_received", text, vec![("slot", Value::plain(slot))]);
+        for slot in found
+            .cut_off
+            .into_iter()
+            .filter(|&slot| self.is_due(Trouble::CutOff, slot, now))
+        {
+            let text =
+                format!("slot {slot} answers heartbeats, but receives no log entries; {MTU}");
+            warn(
+                "entries_not_received",
+                text,
+                vec![("slot", Value::plain(slot))],
+            );
         }
         if std::mem::replace(&mut self.logged_setback, found.setback) != found.setback {
             let (event, what) = match found.setback {
-                Some((_, Cause::Undelivered)) => {
-                    ("entries_not_received", format!(", but received no log entries; {MTU}"))
-                }
-                _ => ("peer_slow", " too late; check the round trips to its peers, and its CPU".into()),
+                Some((_, Cause::Undelivered)) => (
+                    "entries_not_received",
+                    format!(", but received no log entries; {MTU}"),
+                ),
+                _ => (
+                    "peer_slow",
+                    " too late; check the round trips to its peers, and its CPU".into(),
+                ),
             };
-            warn(event, format!("this leader gave way, because a majority answered its heartbeats{what}"), Vec::new());
+            warn(
+                event,
+                format!("this leader gave way, because a majority answered its heartbeats{what}"),
+                Vec::new(),
+            );
         }
     }
 
     fn is_due(&mut self, trouble: Trouble, slot: u8, now: u64) -> bool {
         let key = (trouble, slot);
-        let is_due = self.warned_ns.get(&key).is_none_or(|&warned_ns| now >= warned_ns + AGAIN_NS);
+        let is_due = self
+            .warned_ns
+            .get(&key)
+            .is_none_or(|&warned_ns| now >= warned_ns + AGAIN_NS);
         if is_due {
             self.warned_ns.insert(key, now);
         }
@@ -153,36 +213,68 @@ mod tests {
     /// Check once a second for 70 s, and return each line's second and its text from the event's name on.
     fn logged(change: impl Fn(u64, &mut Findings)) -> Vec<(u64, String)> {
         let (lines, written) = std::sync::mpsc::channel();
-        let log = Logger::new(move |line| lines.send(line).unwrap(), std::time::SystemTime::now, false, Level::Info);
+        let log = Logger::new(
+            move |line| lines.send(line).unwrap(),
+            std::time::SystemTime::now,
+            false,
+            Level::Info,
+        );
         let (mut health, mut all) = (NetworkHealth::default(), Vec::new());
         for second in 0..70 {
             let (clocks, round_trips_ns, cut_off, setback, timing) = Default::default();
-            let mut found = Findings { clocks, round_trips_ns, cut_off, setback, timing, extra_ns: 0 };
+            let mut found = Findings {
+                clocks,
+                round_trips_ns,
+                cut_off,
+                setback,
+                timing,
+                extra_ns: 0,
+            };
             change(second, &mut found);
             health.check(found, &log, second * SECOND);
-            all.extend(written.try_iter().map(|line| (second, line.split_once(" warning ").unwrap().1.into())));
+            all.extend(
+                written
+                    .try_iter()
+                    .map(|line| (second, line.split_once(" warning ").unwrap().1.into())),
+            );
         }
         all
     }
 
     #[track_caller]
     fn expect(found: &[(u64, String)], starts: &[(u64, &str)]) {
-        let agree = found.iter().zip(starts).all(|(line, start)| line.0 == start.0 && line.1.starts_with(start.1));
+        let agree = found
+            .iter()
+            .zip(starts)
+            .all(|(line, start)| line.0 == start.0 && line.1.starts_with(start.1));
         assert!(agree && found.len() == starts.len(), "{found:#?}");
     }
 
     #[test]
     fn a_clock_is_reported_once_if_it_stays_far_off() {
         let found = logged(|second, found| {
-            found.clocks = vec![(0, 10_000), (1, -3_600_200), (2, if second % 3 == 0 { 0 } else { i64::MIN })];
+            found.clocks = vec![
+                (0, 10_000),
+                (1, -3_600_200),
+                (2, if second % 3 == 0 { 0 } else { i64::MIN }),
+            ];
         });
-        expect(&found, &[(2, "clock_skew slot=1 ahead_s=-3600: the clock of slot 1 is 1h behind this node's. A")]);
+        expect(
+            &found,
+            &[(
+                2,
+                "clock_skew slot=1 ahead_s=-3600: the clock of slot 1 is 1h behind this node's. A",
+            )],
+        );
     }
 
     #[test]
     fn lasting_trouble_is_repeated_once_a_minute_or_if_it_gets_worse() {
         let found = logged(|second, found| {
-            found.round_trips_ns = vec![(0, 149 * MS), (1, if second == 9 { 301 * MS } else { 150 * MS })];
+            found.round_trips_ns = vec![
+                (0, 149 * MS),
+                (1, if second == 9 { 301 * MS } else { 150 * MS }),
+            ];
             found.cut_off = Vec::from_iter((second >= 5).then_some(2));
         });
         let slow = "peer_slow slot=1 round_trip_ms=150: the round trip to slot 1 takes 150 ms; for a leader to grant \
@@ -190,17 +282,27 @@ mod tests {
         let cut_off = "entries_not_received slot=2: slot 2 answers heartbeats, but receives no log entries; small";
         expect(
             &found,
-            &[(0, slow), (5, cut_off), (9, "peer_slow slot=1 round_trip_ms=301"), (60, slow), (65, cut_off)],
+            &[
+                (0, slow),
+                (5, cut_off),
+                (9, "peer_slow slot=1 round_trip_ms=301"),
+                (60, slow),
+                (65, cut_off),
+            ],
         );
     }
 
     #[test]
     fn giving_way_is_logged_each_time_with_its_cause() {
         let found = logged(|second, found| {
-            found.setback = [None, Some((1, Cause::Undelivered)), Some((2, Cause::Late))][second as usize / 30];
+            found.setback =
+                [None, Some((1, Cause::Undelivered)), Some((2, Cause::Late))][second as usize / 30];
         });
         let text = "this leader gave way, because a majority answered its heartbeats";
-        let (undelivered, late) = (format!("entries_not_received: {text}, but"), format!("peer_slow: {text} too late"));
+        let (undelivered, late) = (
+            format!("entries_not_received: {text}, but"),
+            format!("peer_slow: {text} too late"),
+        );
         expect(&found, &[(30, &undelivered), (60, &late)]);
     }
 }

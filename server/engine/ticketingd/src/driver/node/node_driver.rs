@@ -69,21 +69,36 @@ pub struct NodeDriver {
 
 impl NodeDriver {
     /// Open the data directory. `waker` is woken whenever another thread has a result.
-    pub fn open(settings: &Settings, path: &Path, log: Logger, waker: Arc<Waker>) -> Result<Self, Failure> {
+    pub fn open(
+        settings: &Settings,
+        path: &Path,
+        log: Logger,
+        waker: Arc<Waker>,
+    ) -> Result<Self, Failure> {
         // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
-        let disk::Locked { directory, is_gone, space } = lock(path).map_err(|error| failure(path, error))?;
+        let disk::Locked {
+            directory,
+            is_gone,
+            space,
+        } = lock(path).map_err(|error| failure(path, error))?;
         let health = NodeHealth::new(directory.label().into(), log.clone());
-        let OpenedNode { store, node, is_new } =
-            open_node(settings, directory, log.clone()).map_err(|error| failure(path, error))?;
+        let OpenedNode {
+            store,
+            node,
+            is_new,
+        } = open_node(settings, directory, log.clone()).map_err(|error| failure(path, error))?;
         for note in &store.notes {
             log.always(Level::Warning, "data_dir", note, health.path_field());
         }
         if is_new {
             health.log_new_directory(&node);
         }
-        let wal_bytes = store.reader().wal_bytes().map_err(|error| failure(path, error.into()))?;
+        let wal_bytes = store
+            .reader()
+            .wal_bytes()
+            .map_err(|error| failure(path, error.into()))?;
         let counts = NodeCounts::new(wal_bytes, space.left());
         let (sender, events) = channel();
         let (reader, inbox) = (store.reader().clone(), Inbox(sender, waker));
@@ -117,7 +132,12 @@ impl NodeDriver {
             self.on_event(event, now)?;
         }
         let due_ns = self.interpreter.run_turn(&mut self.node, &mut self.io, now);
-        let TurnReport { compacted, installed, offers, ended } = self.io.take_report();
+        let TurnReport {
+            compacted,
+            installed,
+            offers,
+            ended,
+        } = self.io.take_report();
         if let Some(reason) = ended {
             return Err(self.fail(EXIT_DATA_DIR, &reason));
         }
@@ -126,7 +146,11 @@ impl NodeDriver {
         }
         let due_ns = due_ns.min(self.serve_peers(offers, now)?);
         self.after_turn(now);
-        Ok(if self.note_snapshots(installed, compacted, now) { now } else { due_ns })
+        Ok(if self.note_snapshots(installed, compacted, now) {
+            now
+        } else {
+            due_ns
+        })
     }
 
     /// Whether the log from before the start has yet to be applied, and that needs no peers.
@@ -141,8 +165,18 @@ impl NodeDriver {
         listeners: Vec<Listener>,
         registry: Registry,
     ) -> io::Result<&mut Peers> {
-        let RealIo { inbox, reader, reading, .. } = &self.io;
-        let plumbing = Plumbing { registry, waker: inbox.1.clone(), reader: reader.clone(), reading: reading.clone() };
+        let RealIo {
+            inbox,
+            reader,
+            reading,
+            ..
+        } = &self.io;
+        let plumbing = Plumbing {
+            registry,
+            waker: inbox.1.clone(),
+            reader: reader.clone(),
+            reading: reading.clone(),
+        };
         let peers = Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?;
         Ok(self.io.peers.insert(peers))
     }
@@ -153,8 +187,12 @@ impl NodeDriver {
 
     /// Pass what the peers have sent to the node, through `buffer`.
     pub fn read_peers(&mut self, buffer: &mut [u8]) {
-        let Some(peers) = &mut self.io.peers else { return };
-        self.decoding.iter().for_each(|&sender| self.node.receiving(sender));
+        let Some(peers) = &mut self.io.peers else {
+            return;
+        };
+        self.decoding
+            .iter()
+            .for_each(|&sender| self.node.receiving(sender));
         peers.read(&mut self.node, buffer);
         for (message, file) in std::mem::take(&mut peers.snapshots) {
             if file.len() > DECODE_AT_ONCE_BYTES && self.node.needs_snapshot(&message) {
@@ -176,15 +214,24 @@ impl NodeDriver {
 
     /// Do the relays' part of a turn through `buffer`, and return when the next turn is due.
     pub fn serve_relays(&mut self, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
-        self.io.peers.as_mut().map_or(u64::MAX, |peers| peers.serve_relays(&mut self.node, tls, buffer, now))
+        self.io.peers.as_mut().map_or(u64::MAX, |peers| {
+            peers.serve_relays(&mut self.node, tls, buffer, now)
+        })
     }
 
     /// Use other cluster secrets. If one is removed, all relays end, because they may have been opened with it.
     pub fn use_peer_secrets(&mut self, secrets: &[Secret], now: u64) {
-        let Some(peers) = &mut self.io.peers else { return };
+        let Some(peers) = &mut self.io.peers else {
+            return;
+        };
         if peers.use_secrets(secrets) {
             peers.relays.must_close = true;
-            let relayed = self.node.serving.connections.iter().filter(|(_, connection)| connection.is_relayed);
+            let relayed = self
+                .node
+                .serving
+                .connections
+                .iter()
+                .filter(|(_, connection)| connection.is_relayed);
             for handle in Vec::from_iter(relayed.map(|(handle, _)| handle)) {
                 self.node.serving.eof(handle, now);
             }
@@ -194,7 +241,9 @@ impl NodeDriver {
     /// Stop being ready, and begin to transfer the leadership. Return whether a transfer has begun.
     pub fn begin_hand_over(&mut self) -> bool {
         self.is_leaving = true;
-        self.peers().is_some() && self.node.raft().is_leader() && self.node.transfer(None, clock_ns())
+        self.peers().is_some()
+            && self.node.raft().is_leader()
+            && self.node.transfer(None, clock_ns())
     }
 
     /// Whether another node is known to lead.
@@ -209,7 +258,11 @@ impl NodeDriver {
             peers.stop(&mut self.node);
         }
         if !self.io.writer.close(CLOSE_TIMEOUT) {
-            let text = format!("{}: a write has hung for {} s", self.health.path, CLOSE_TIMEOUT.as_secs());
+            let text = format!(
+                "{}: a write has hung for {} s",
+                self.health.path,
+                CLOSE_TIMEOUT.as_secs()
+            );
             self.log.always(Level::Error, "disk", &text, Vec::new());
         }
     }
@@ -219,7 +272,12 @@ impl NodeDriver {
     }
 
     fn fail(&self, code: u8, reason: &str) -> Failure {
-        self.log.always(Level::Error, if code == EXIT_DISK { "disk" } else { "stop" }, reason, Vec::new());
+        self.log.always(
+            Level::Error,
+            if code == EXIT_DISK { "disk" } else { "stop" },
+            reason,
+            Vec::new(),
+        );
         Failure::Logged(code)
     }
 
@@ -236,16 +294,18 @@ impl NodeDriver {
                 self.node.disk_full(shortage.is_some(), &cause, now);
             }
             writer::Event::SnapshotWritten(snapshot, written) => {
-                self.interpreter.snapshot_written(&mut self.node, &snapshot, written.is_ok(), now);
+                self.interpreter
+                    .snapshot_written(&mut self.node, &snapshot, written.is_ok(), now);
                 self.on_snapshot_written(snapshot.index, written, now);
             }
             writer::Event::Measured(bytes, room) => {
                 (self.counts.wal_bytes, self.counts.disk_room_bytes) = (bytes, room)
             }
             writer::Event::LogGone if self.peers().is_some() => {
-                return Err(
-                    self.fail(EXIT_DATA_DIR, &format!("{} was deleted or moved. {}", self.health.path, rejoin()))
-                );
+                return Err(self.fail(
+                    EXIT_DATA_DIR,
+                    &format!("{} was deleted or moved. {}", self.health.path, rejoin()),
+                ));
             }
             writer::Event::LogGone => {
                 // If this server exited, its supervisor would start it again without its tickets.
@@ -253,7 +313,11 @@ impl NodeDriver {
                 self.health.log_gone(&self.node, now);
             }
             writer::Event::Failed(error) => {
-                let text = format!("{} can't be written: {}", self.health.path, self.health.explain(&error));
+                let text = format!(
+                    "{} can't be written: {}",
+                    self.health.path,
+                    self.health.explain(&error)
+                );
                 return Err(self.fail(EXIT_DISK, &text));
             }
         }
@@ -265,20 +329,30 @@ impl NodeDriver {
         match written {
             Ok(size) => {
                 self.counts.snapshots.add(now.saturating_sub(begun_ns));
-                let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(size))];
+                let fields = || {
+                    vec![
+                        ("index", Value::plain(index)),
+                        ("bytes", Value::plain(size)),
+                    ]
+                };
                 self.log.limited(now, Level::Info, "snapshot", "", fields);
                 memory::trim();
             }
             Err(error) => {
-                let text =
-                    format!("the snapshot can't be stored in {}: {}", self.health.path, self.health.explain(&error));
+                let text = format!(
+                    "the snapshot can't be stored in {}: {}",
+                    self.health.path,
+                    self.health.explain(&error)
+                );
                 self.log_snapshot_failure(Level::Error, index, &text, now);
             }
         }
     }
 
     fn log_snapshot_failure(&self, level: Level, index: u64, text: &str, now: u64) {
-        self.log.limited(now, level, "snapshot_failed", text, || vec![("index", Value::plain(index))]);
+        self.log.limited(now, level, "snapshot_failed", text, || {
+            vec![("index", Value::plain(index))]
+        });
     }
 
     fn on_event(&mut self, event: Event, now: u64) -> Result<(), Failure> {
@@ -297,7 +371,8 @@ impl NodeDriver {
                 self.log_snapshot_failure(Level::Warning, index, &reason, now);
                 self.snapshot_begun_ns = None;
                 if !self.node.is_making_snapshot() {
-                    self.snapshot_waiters.fail(&format!("no snapshot was made: {reason}"));
+                    self.snapshot_waiters
+                        .fail(&format!("no snapshot was made: {reason}"));
                 }
             }
             Event::SnapshotRead(index, result, offer) => {
@@ -308,7 +383,8 @@ impl NodeDriver {
             }
             Event::SnapshotDecoded(message, file, read) => {
                 self.decoding.retain(|&sender| sender != message.sender);
-                self.node.step_read_snapshot(&message, file, Some(*read), now);
+                self.node
+                    .step_read_snapshot(&message, file, Some(*read), now);
             }
         }
         Ok(())
@@ -323,10 +399,18 @@ impl NodeDriver {
     ) -> Option<File> {
         match result {
             // Without a file, the snapshot that has replaced this one was delivered.
-            Ok(file) => return file.map(File::from).inspect(|file| self.snapshot_waiters.deliver(index, file)),
+            Ok(file) => {
+                return file
+                    .map(File::from)
+                    .inspect(|file| self.snapshot_waiters.deliver(index, file))
+            }
             Err(SnapshotError::Bad(problem)) => self.node.snapshot_damaged(index, &problem),
             Err(SnapshotError::Io(error)) => {
-                let text = format!("the snapshot in {} can't be read: {}", self.health.path, explain(&error));
+                let text = format!(
+                    "the snapshot in {} can't be read: {}",
+                    self.health.path,
+                    explain(&error)
+                );
                 self.log_snapshot_failure(Level::Error, index, &text, now);
                 self.snapshot_waiters.fail(&text);
                 self.health.not_sent(&text, now);
@@ -339,7 +423,9 @@ impl NodeDriver {
         match (&mut self.io.peers, file) {
             (Some(peers), Some(file)) => peers.send_snapshot(offer, file),
             // The peer gets the latest snapshot when it has connected again.
-            (Some(peers), None) => peers.disconnect(offer.to, "the snapshot that it needs isn't available"),
+            (Some(peers), None) => {
+                peers.disconnect(offer.to, "the snapshot that it needs isn't available")
+            }
             (None, _) => {}
         }
     }
@@ -347,24 +433,38 @@ impl NodeDriver {
     /// Do what the peers' connections need after a turn. Return when the next turn is due.
     fn serve_peers(&mut self, offers: Vec<Message>, now: u64) -> Result<u64, Failure> {
         for message in offers.into_iter().rev() {
-            let Body::InstallSnapshot(offer) = &message.body else { continue };
+            let Body::InstallSnapshot(offer) = &message.body else {
+                continue;
+            };
             match self.interpreter.file_of(&offer.snapshot) {
                 None => self.io.read_snapshot(offer.snapshot.index, Some(message)),
                 file => self.send_snapshot(&message, file),
             }
         }
-        let Some(peers) = &mut self.io.peers else { return Ok(u64::MAX) };
+        let Some(peers) = &mut self.io.peers else {
+            return Ok(u64::MAX);
+        };
         let due_ns = peers.after_turn(&mut self.node, now);
         // Entries before the base were deleted on purpose.
         let is_needed = |unreadable: &Unreadable| unreadable.0 > self.node.raft().log.base_index();
-        let Some(Unreadable(first, error)) = peers.unreadable.take().filter(is_needed) else { return Ok(due_ns) };
-        let problem = format!("the log in {} can't be read: {}", self.health.path, explain(&error));
+        let Some(Unreadable(first, error)) = peers.unreadable.take().filter(is_needed) else {
+            return Ok(due_ns);
+        };
+        let problem = format!(
+            "the log in {} can't be read: {}",
+            self.health.path,
+            explain(&error)
+        );
         if error.kind() == ErrorKind::InvalidData {
             // The node couldn't start from this log again.
-            return Err(self.fail(EXIT_DATA_DIR, &format!("the log can't be read: {}. {}", explain(&error), rejoin())));
+            return Err(self.fail(
+                EXIT_DATA_DIR,
+                &format!("the log can't be read: {}. {}", explain(&error), rejoin()),
+            ));
         } else if writer::is_temporary(&error) || first > self.node.replica().index {
             // A snapshot can replace only applied entries, and a restarted leader may have applied none yet.
-            self.log.limited(now, Level::Warning, "disk", &problem, Vec::new);
+            self.log
+                .limited(now, Level::Warning, "disk", &problem, Vec::new);
             self.health.not_sent(&problem, now);
         } else {
             self.node.log_unreadable(first, &problem);
@@ -375,7 +475,9 @@ impl NodeDriver {
     /// Count leader changes. Warn if this node is the new leader, but can't grant tickets yet.
     fn see_leader(&mut self, now: u64) {
         let raft = self.node.raft();
-        let Some(leader) = raft.is_leader().then_some(raft.node_id).or(raft.leader) else { return };
+        let Some(leader) = raft.is_leader().then_some(raft.node_id).or(raft.leader) else {
+            return;
+        };
         if std::mem::replace(&mut self.last_leader, (leader, raft.term)) != self.last_leader {
             self.counts.leader_changes += 1;
             if raft.is_leader() {
@@ -389,17 +491,31 @@ impl NodeDriver {
         self.health.check(&self.node, self.io.peers.as_ref(), now);
         self.see_leader(now);
         self.space.reserve(self.node.reserved_bytes());
-        if !self.has_replayed && self.last_leader.1 > 0 && self.node.replica().term == self.last_leader.1 {
+        if !self.has_replayed
+            && self.last_leader.1 > 0
+            && self.node.replica().term == self.last_leader.1
+        {
             self.has_replayed = true;
             memory::trim();
         }
     }
 
     /// Hand a turn's snapshots to those who wait for one. Return whether another turn must follow at once.
-    fn note_snapshots(&mut self, installed: Option<(u64, File)>, compacted: Option<Compacted>, now: u64) -> bool {
+    fn note_snapshots(
+        &mut self,
+        installed: Option<(u64, File)>,
+        compacted: Option<Compacted>,
+        now: u64,
+    ) -> bool {
         if let Some((index, file)) = installed.filter(|&(index, _)| index > 1) {
-            let fields = || vec![("index", Value::plain(index)), ("bytes", Value::plain(file.len()))];
-            self.log.limited(now, Level::Info, "snapshot_installed", "", fields);
+            let fields = || {
+                vec![
+                    ("index", Value::plain(index)),
+                    ("bytes", Value::plain(file.len())),
+                ]
+            };
+            self.log
+                .limited(now, Level::Info, "snapshot_installed", "", fields);
             // This has cancelled any snapshot that the node was making.
             self.snapshot_waiters.deliver(index, &file);
             self.snapshot_begun_ns = None;
@@ -407,7 +523,9 @@ impl NodeDriver {
         if self.node.is_making_snapshot() || compacted.is_some() {
             self.snapshot_begun_ns.get_or_insert(now);
         }
-        let Some(Compacted { snapshot, file, .. }) = compacted else { return false };
+        let Some(Compacted { snapshot, file, .. }) = compacted else {
+            return false;
+        };
         self.snapshot_waiters.deliver(snapshot.index, &file);
         if !self.snapshot_waiters.is_empty() {
             // These callers asked after this snapshot was begun.
@@ -435,16 +553,23 @@ impl Backend for NodeDriver {
             is_in_cluster: !node.settings.is_durable_alone,
             counts: &self.counts,
             redirects: &node.serving.mode.redirects,
-            log_room_bytes: node.log_room().left().min(self.counts.disk_room_bytes as u64),
+            log_room_bytes: node
+                .log_room()
+                .left()
+                .min(self.counts.disk_room_bytes as u64),
             slow_sync_ns: self.health.slow_sync_ns(node, now),
             round_trips_ns: peers.map_or(Vec::new(), Peers::round_trips_ns),
-            leader_console: peers.zip(status.leader_slot).map_or(&[], |(peers, slot)| peers.console_address(slot)),
+            leader_console: peers
+                .zip(status.leader_slot)
+                .map_or(&[], |(peers, slot)| peers.console_address(slot)),
             status,
         })
     }
 
     fn not_ready(&self, now: u64) -> Option<String> {
-        self.is_stopping().then(|| "draining".into()).or_else(|| self.health.not_ready(&self.node, self.peers(), now))
+        self.is_stopping()
+            .then(|| "draining".into())
+            .or_else(|| self.health.not_ready(&self.node, self.peers(), now))
     }
 
     fn awaited_peer(&self, wait_ns: u64, now: u64) -> Option<String> {
@@ -465,12 +590,18 @@ impl Backend for NodeDriver {
     }
 
     fn connection_of(&self, client: u64) -> Option<&Connection<Socket>> {
-        self.view().connection_of(client).filter(|it| it.is_served_by_node())
+        self.view()
+            .connection_of(client)
+            .filter(|it| it.is_served_by_node())
     }
 
     fn log_indexes(&self) -> LogIndexes {
         let raft = self.node.raft();
-        LogIndexes { snapshot: raft.snapshot_index(), applied: self.node.replica().index, last: raft.log.last_index() }
+        LogIndexes {
+            snapshot: raft.snapshot_index(),
+            applied: self.node.replica().index,
+            last: raft.log.last_index(),
+        }
     }
 
     fn transfer(&mut self, slot: Option<u8>, now: u64) -> bool {
@@ -488,7 +619,11 @@ impl Backend for NodeDriver {
     fn snapshot_now(&mut self) -> Option<SnapshotWaiter> {
         let raft = self.node.raft();
         let waiter = self.snapshot_waiters.add(raft.applied);
-        match raft.snapshot.as_ref().filter(|snapshot| snapshot.index >= raft.applied) {
+        match raft
+            .snapshot
+            .as_ref()
+            .filter(|snapshot| snapshot.index >= raft.applied)
+        {
             Some(snapshot) => match self.interpreter.file_of(snapshot) {
                 Some(file) => self.snapshot_waiters.deliver(snapshot.index, &file),
                 None => self.io.read_snapshot(snapshot.index, None),

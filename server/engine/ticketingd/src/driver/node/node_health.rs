@@ -66,18 +66,29 @@ pub struct NodeHealth {
 
 /// Return the time for which grants remain paused.
 fn grants_held_ns(node: &Node, now: u64) -> u64 {
-    node.replica().table.grace_until.unwrap_or(0).saturating_sub(node.cluster_time(now))
+    node.replica()
+        .table
+        .grace_until
+        .unwrap_or(0)
+        .saturating_sub(node.cluster_time(now))
 }
 
 /// Return whether grants are paused because of a restore or recovery, and not because of a founding.
 pub fn is_restore_pause(node: &Node) -> bool {
-    node.replica().table.grace_until.is_none_or(|until_ns| !is_founding_pause(until_ns))
+    node.replica()
+        .table
+        .grace_until
+        .is_none_or(|until_ns| !is_founding_pause(until_ns))
         || grants_held_ns(node, node.raft().now_ns) == 0
 }
 
 impl NodeHealth {
     pub fn new(path: String, log: Logger) -> Self {
-        NodeHealth { path, log, ..NodeHealth::default() }
+        NodeHealth {
+            path,
+            log,
+            ..NodeHealth::default()
+        }
     }
 
     pub fn path_field(&self) -> Fields {
@@ -103,7 +114,13 @@ impl NodeHealth {
             Some(reason)
         } else if leader_slot(raft).is_none() {
             let why = peers.map(|peers| {
-                no_leader::why(peers.slot(), peers.slots(), cluster_id(raft), &peers.up(), peers.secrets_differ(now))
+                no_leader::why(
+                    peers.slot(),
+                    peers.slots(),
+                    cluster_id(raft),
+                    &peers.up(),
+                    peers.secrets_differ(now),
+                )
             });
             let why = why.map_or(String::new(), |why| format!(": {why}"));
             let disk = match self.slow_sync_ns(node, now) {
@@ -115,9 +132,17 @@ impl NodeHealth {
         } else if raft.is_full {
             Some(node.serving.mode.full_cause.clone())
         } else if node.raft().saves.waited_ns(now) >= raft.timing.sync_dead_ns {
-            Some(format!("the disk has not finished a write in {} s", raft.timing.sync_dead_ns as f64 / 1e9))
-        } else if let Some(slot) = peers.filter(|_| !raft.is_leader()).and_then(|peers| peers.awaited_slot(now)) {
-            Some(format!("the first DNS look-up of the node in slot {slot} is still running"))
+            Some(format!(
+                "the disk has not finished a write in {} s",
+                raft.timing.sync_dead_ns as f64 / 1e9
+            ))
+        } else if let Some(slot) = peers
+            .filter(|_| !raft.is_leader())
+            .and_then(|peers| peers.awaited_slot(now))
+        {
+            Some(format!(
+                "the first DNS look-up of the node in slot {slot} is still running"
+            ))
         } else {
             node.why_not_ready()
         }
@@ -125,7 +150,10 @@ impl NodeHealth {
 
     /// Record that a follower is disconnected, because what it needs can't be read for now.
     pub fn not_sent(&mut self, problem: &str, now: u64) {
-        self.unsent = Some((format!("a follower can't catch up, because {problem}"), now + UNSENT_FOR_NS));
+        self.unsent = Some((
+            format!("a follower can't catch up, because {problem}"),
+            now + UNSENT_FOR_NS,
+        ));
     }
 
     /// Return why a follower was disconnected, if there is no majority without it.
@@ -141,21 +169,32 @@ impl NodeHealth {
         } else {
             "this node joins its cluster, or founds a new one if all nodes are empty"
         };
-        let text = format!("the data directory is new, so {what}; if you expected data, check --data-dir");
-        self.log.always(Level::Warning, "new_data_dir", &text, self.path_field());
+        let text =
+            format!("the data directory is new, so {what}; if you expected data, check --data-dir");
+        self.log
+            .always(Level::Warning, "new_data_dir", &text, self.path_field());
     }
 
     /// Warn if grants are paused.
     pub fn log_pause(&self, node: &Node, now: u64) {
         let left_ns = grants_held_ns(node, now);
         if left_ns > 0 {
-            let since = if is_restore_pause(node) { "the restore or recovery" } else { "the data was created" };
+            let since = if is_restore_pause(node) {
+                "the restore or recovery"
+            } else {
+                "the data was created"
+            };
             let text = format!(
                 "nothing is granted for {:.0} s, because leases from before {since} may still be running; to wait \
                  less, stop all nodes and run `ticketingd admin recover` with a shorter --restart-grace",
                 left_ns as f64 / 1e9
             );
-            self.log.always(Level::Warning, "grants_held", &text, vec![("left_s", Value::seconds(left_ns))]);
+            self.log.always(
+                Level::Warning,
+                "grants_held",
+                &text,
+                vec![("left_s", Value::seconds(left_ns))],
+            );
         }
     }
 
@@ -164,18 +203,26 @@ impl NodeHealth {
         let text = format!("the log can't be read: {}", explain(error));
         if self.replay_shortage.replace(text.clone()).is_none() {
             let fields = || vec![("resource", Value::text("files"))];
-            self.log.limited(now, Level::Warning, "limit_reached", &text, fields);
+            self.log
+                .limited(now, Level::Warning, "limit_reached", &text, fields);
         }
     }
 
     /// Record that the log is gone. Until `check` knows better, any lease may be running.
     pub fn log_gone(&mut self, node: &Node, now: u64) {
-        let longest_ns = (node.replica().table.limits.max_lease_ms() * MS).max(grants_held_ns(node, now));
-        self.gone.get_or_insert(Gone { restart_at_ns: now + longest_ns, is_logged: false });
+        let longest_ns =
+            (node.replica().table.limits.max_lease_ms() * MS).max(grants_held_ns(node, now));
+        self.gone.get_or_insert(Gone {
+            restart_at_ns: now + longest_ns,
+            is_logged: false,
+        });
     }
 
     fn gone_text(&self, restart_at_ns: u64, now: u64) -> String {
-        let text = format!("the data directory {} was deleted or moved, so all requests are refused", self.path);
+        let text = format!(
+            "the data directory {} was deleted or moved, so all requests are refused",
+            self.path
+        );
         match restart_at_ns.saturating_sub(now).div_ceil(SECOND) {
             0 => format!("{text}; all leases have ended, so the server can be restarted now"),
             // The path may now hold an earlier copy of the directory, which no restart grace pauses.
@@ -188,7 +235,11 @@ impl NodeHealth {
 
     /// Return how long a recent or pending write has taken, if it was slow.
     pub fn slow_sync_ns(&self, node: &Node, now: u64) -> Option<u64> {
-        let recent_ns = if now < self.slow_until_ns { self.slow_ns } else { 0 };
+        let recent_ns = if now < self.slow_until_ns {
+            self.slow_ns
+        } else {
+            0
+        };
         Some(recent_ns.max(self.due_to_disk(node.raft().saves.waited_ns(now), now)))
             .filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
     }
@@ -202,7 +253,11 @@ impl NodeHealth {
         let took_ns = self.due_to_disk(took_ns, now);
         if took_ns >= SLOW_SYNC_NS {
             (self.slow_ns, self.slow_until_ns) = (took_ns, now + SLOW_FOR_NS);
-            self.log_slow_disk(took_ns, &format!("took {:.1} s to sync", took_ns as f64 / 1e9), now);
+            self.log_slow_disk(
+                took_ns,
+                &format!("took {:.1} s to sync", took_ns as f64 / 1e9),
+                now,
+            );
         }
     }
 
@@ -218,15 +273,26 @@ impl NodeHealth {
             }
             Some(error) => {
                 cause = format!("no log file can be created ({})", explain(error));
-                format!("no log file can be created in {}: {}", self.path, explain(error))
+                format!(
+                    "no log file can be created in {}: {}",
+                    self.path,
+                    explain(error)
+                )
             }
             None => {
                 level = Level::Info;
                 let was_full = node.serving.mode.full_cause.starts_with(DISK_FULL);
-                if was_full { "there is disk space for the log again" } else { "the log can grow again" }.into()
+                if was_full {
+                    "there is disk space for the log again"
+                } else {
+                    "the log can grow again"
+                }
+                .into()
             }
         };
-        self.log.limited(now, level, "disk_full", &text, || vec![("full", Value::plain(shortage.is_some()))]);
+        self.log.limited(now, level, "disk_full", &text, || {
+            vec![("full", Value::plain(shortage.is_some()))]
+        });
         cause
     }
 
@@ -234,11 +300,14 @@ impl NodeHealth {
     pub fn check(&mut self, node: &Node, peers: Option<&Peers>, now: u64) {
         self.check_disk(node, now);
         let due_ns = *self.check_at_ns.get_or_insert(now + SECOND);
-        let Some(peers) = peers.filter(|_| now >= due_ns) else { return };
+        let Some(peers) = peers.filter(|_| now >= due_ns) else {
+            return;
+        };
         // The checks are counted, so those that a stall has missed must not follow at once.
         self.check_at_ns = Some((due_ns + SECOND).max(now + SECOND / 2));
         self.check_reverted(node, now);
-        self.network.check(Findings::of(peers, node.raft()), &self.log, now);
+        self.network
+            .check(Findings::of(peers, node.raft()), &self.log, now);
         self.check_readiness(node, peers, now);
     }
 
@@ -250,41 +319,74 @@ impl NodeHealth {
         };
         self.not_ready_checks += 1;
         if self.not_ready_checks >= NOT_READY_S && reason != self.logged_reason {
-            let event = if leader_slot(node.raft()).is_some() { "not_ready" } else { "no_leader" };
-            self.log.limited(now, Level::Warning, event, &reason, Vec::new);
+            let event = if leader_slot(node.raft()).is_some() {
+                "not_ready"
+            } else {
+                "no_leader"
+            };
+            self.log
+                .limited(now, Level::Warning, event, &reason, Vec::new);
             self.logged_reason = reason;
         }
     }
 
     fn check_reverted(&mut self, node: &Node, now: u64) {
-        let reverted = node.raft().peers().iter().filter(|peer| peer.is_reverted).map(|peer| peer.node_id);
-        for node_id in Vec::from_iter(reverted.filter(|&node_id| self.logged_reverted.insert(node_id))) {
+        let reverted = node
+            .raft()
+            .peers()
+            .iter()
+            .filter(|peer| peer.is_reverted)
+            .map(|peer| peer.node_id);
+        for node_id in
+            Vec::from_iter(reverted.filter(|&node_id| self.logged_reverted.insert(node_id)))
+        {
             let text = format!(
                 "node {node_id:016x} has lost log entries that it had confirmed, so it doesn't count. Stop it; the \
                  following is about that node, not this one. {START_EMPTY}"
             );
-            let slot = node.raft().configuration().slot_of(node_id).map_or(Value::Null, Value::plain);
-            self.log.limited(now, Level::Error, "peer_reverted", &text, || vec![("slot", slot)]);
+            let slot = node
+                .raft()
+                .configuration()
+                .slot_of(node_id)
+                .map_or(Value::Null, Value::plain);
+            self.log
+                .limited(now, Level::Error, "peer_reverted", &text, || {
+                    vec![("slot", slot)]
+                });
         }
     }
 
     fn check_disk(&mut self, node: &Node, now: u64) {
-        let (raft, waited_ns) = (node.raft(), self.due_to_disk(node.raft().saves.waited_ns(now), now));
+        let (raft, waited_ns) = (
+            node.raft(),
+            self.due_to_disk(node.raft().saves.waited_ns(now), now),
+        );
         match &mut self.gone {
             None if waited_ns >= raft.timing.sync_hangs_ns => {
-                let what = format!("has not finished a write after {:.1} s", waited_ns as f64 / 1e9);
+                let what = format!(
+                    "has not finished a write after {:.1} s",
+                    waited_ns as f64 / 1e9
+                );
                 self.log_slow_disk(waited_ns, &what, now);
             }
             Some(gone) if !gone.is_logged && node.replica().index >= raft.commit => {
                 let table = &node.replica().table;
                 if node.replica().index >= raft.stable_index() {
-                    let ends = table.tickets.iter().map(|(ticket, _)| table.lease_end(ticket));
+                    let ends = table
+                        .tickets
+                        .iter()
+                        .map(|(ticket, _)| table.lease_end(ticket));
                     let end_ns = ends.chain(table.grace_until).max().unwrap_or(0);
                     gone.restart_at_ns = now + end_ns.saturating_sub(raft.cluster_time(now));
                 }
                 gone.is_logged = true;
                 let restart_at_ns = gone.restart_at_ns;
-                self.log.always(Level::Error, "data_dir_gone", &self.gone_text(restart_at_ns, now), self.path_field());
+                self.log.always(
+                    Level::Error,
+                    "data_dir_gone",
+                    &self.gone_text(restart_at_ns, now),
+                    self.path_field(),
+                );
             }
             _ => {}
         }
@@ -293,8 +395,16 @@ impl NodeHealth {
     fn log_slow_disk(&mut self, took_ns: u64, what: &str, now: u64) {
         if now >= self.log_slow_from_ns {
             self.log_slow_from_ns = now + SLOW_AGAIN_NS;
-            let text = format!("the disk of {} {what}; give --data-dir a faster or dedicated disk", self.path);
-            self.log.always(Level::Warning, "slow_disk", &text, vec![("sync_s", Value::seconds(took_ns))]);
+            let text = format!(
+                "the disk of {} {what}; give --data-dir a faster or dedicated disk",
+                self.path
+            );
+            self.log.always(
+                Level::Warning,
+                "slow_disk",
+                &text,
+                vec![("sync_s", Value::seconds(took_ns))],
+            );
         }
     }
 }

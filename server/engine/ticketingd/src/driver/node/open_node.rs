@@ -45,7 +45,9 @@ pub fn lock(path: &Path) -> Result<disk::Locked, OpenError> {
 
 /// Lock a directory, and keep all changes to it in memory.
 pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
-    Ok(Arc::new(UntouchedDirectory::new(disk::lock(path, true)?.directory)?))
+    Ok(Arc::new(UntouchedDirectory::new(
+        disk::lock(path, true)?.directory,
+    )?))
 }
 
 /// Open a directory's store, and refuse that of a newer release before anything is written to it.
@@ -59,13 +61,21 @@ pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
             for_shell(Path::new(directory.label()))
         )));
     }
-    let newer = format!("data directory {} is from a newer release. {KEEP_NEWER}", directory.label());
-    Store::open_checked(directory, &mut draw, Sizes::default(), |restored, file| {
-        match file.is_some_and(snapshot_file::is_newer) || restored.entries.iter().any(is_newer) {
+    let newer = format!(
+        "data directory {} is from a newer release. {KEEP_NEWER}",
+        directory.label()
+    );
+    Store::open_checked(
+        directory,
+        &mut draw,
+        Sizes::default(),
+        |restored, file| match file.is_some_and(snapshot_file::is_newer)
+            || restored.entries.iter().any(is_newer)
+        {
             true => Err(OpenError::Unusable(newer)),
             false => Ok(()),
-        }
-    })
+        },
+    )
 }
 
 fn is_newer(entry: &Entry) -> bool {
@@ -82,12 +92,20 @@ fn draw() -> u64 {
 }
 
 /// Load a node from its data directory, or create a new one.
-pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Logger) -> Result<OpenedNode, OpenError> {
+pub fn open_node(
+    settings: &Settings,
+    directory: Arc<dyn Directory>,
+    log: Logger,
+) -> Result<OpenedNode, OpenError> {
     let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
     let mut opened = open_store(directory)?;
     let succession = stored_succession(&mut opened)?;
-    let Opened { store, restored, snapshot_file } = opened;
+    let Opened {
+        store,
+        restored,
+        snapshot_file,
+    } = opened;
     let is_new = restored.entries.is_empty() && snapshot_file.is_none();
     let (cluster, node_id) = (settings.cluster.as_ref(), store.identity.node_id);
     let node = succession.and_then(|succession| {
@@ -102,7 +120,10 @@ pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Logger
             node_id,
             cluster_id: store.identity.cluster_id.clone(),
             is_durable_alone: cluster.is_none(),
-            addresses: clients.iter().map(|address| address.to_string().into()).collect(),
+            addresses: clients
+                .iter()
+                .map(|address| address.to_string().into())
+                .collect(),
             failover_grace_ms: settings.failover_grace_ms,
             table_version: TABLE_VERSION,
             restart_grace_ms: settings.limits.restart_grace_ms,
@@ -120,19 +141,43 @@ pub fn open_node(settings: &Settings, directory: Arc<dyn Directory>, log: Logger
             ids: Box::new(draw),
             wall_ms: Box::new(unix_ms),
         };
-        ClusterNode::new(place, restored, snapshot_file.as_deref(), surroundings, clock_ns())
+        ClusterNode::new(
+            place,
+            restored,
+            snapshot_file.as_deref(),
+            surroundings,
+            clock_ns(),
+        )
     });
     let node = node.map_err(|problem| {
-        OpenError::lost(format!("the snapshot in data directory {label} can't be used: {problem}"))
+        OpenError::lost(format!(
+            "the snapshot in data directory {label} can't be used: {problem}"
+        ))
     })?;
-    check_place(cluster, &label, node_id, node.raft().configuration()).map_err(OpenError::Unusable)?;
-    Ok(OpenedNode { store, node, is_new })
+    check_place(cluster, &label, node_id, node.raft().configuration())
+        .map_err(OpenError::Unusable)?;
+    Ok(OpenedNode {
+        store,
+        node,
+        is_new,
+    })
 }
 
 /// Refuse a directory that belongs to another slot, or to a cluster of another size.
-fn check_place(cluster: Option<&ClusterSettings>, label: &str, own: u64, stored: &Configuration) -> Result<(), String> {
+fn check_place(
+    cluster: Option<&ClusterSettings>,
+    label: &str,
+    own: u64,
+    stored: &Configuration,
+) -> Result<(), String> {
     let (slots, slot) = cluster.map_or((1, 0), |cluster| (cluster.peers.len(), cluster.slot));
-    let kind = |slots| if slots == 1 { "a server without a cluster".into() } else { format!("a cluster of {slots}") };
+    let kind = |slots| {
+        if slots == 1 {
+            "a server without a cluster".into()
+        } else {
+            format!("a cluster of {slots}")
+        }
+    };
     if !stored.members.is_empty() && stored.slots != slots {
         let advice = match stored.slots {
             1 => format!(
@@ -165,7 +210,12 @@ pub fn check(settings: &Settings, path: &Path, log: &Logger) -> Result<(), Failu
             return Err(Failure::DataDir(format!("{start}: {obstacle}")));
         }
         // The real start may have a volume here, or a directory from its service manager.
-        log.always(Level::Warning, "settings", &format!("{start} yet: {obstacle}"), Vec::new());
+        log.always(
+            Level::Warning,
+            "settings",
+            &format!("{start} yet: {obstacle}"),
+            Vec::new(),
+        );
     }
     let check = || {
         if !path.exists() {
@@ -180,14 +230,23 @@ pub fn check(settings: &Settings, path: &Path, log: &Logger) -> Result<(), Failu
 pub fn failure(path: &Path, error: OpenError) -> Failure {
     let (error, problem) = match &error {
         OpenError::Unusable(text) => return Failure::DataDir(text.clone()),
-        OpenError::Inaccessible(error) => (error, directory_problem(path, error).or_else(|| Some(explain(error)))),
+        OpenError::Inaccessible(error) => (
+            error,
+            directory_problem(path, error).or_else(|| Some(explain(error))),
+        ),
         OpenError::Io(error) => (error, directory_problem(path, error)),
     };
     let start = format!("data directory {} can't be", path.display());
     match problem {
-        Some(problem) => Failure::caused_by(error, Failure::DataDir, format!("{start} used: {problem}")),
+        Some(problem) => {
+            Failure::caused_by(error, Failure::DataDir, format!("{start} used: {problem}"))
+        }
         None => {
-            let text = format!("{start} read or written: {}{}", explain(error), inode_hint(path, error));
+            let text = format!(
+                "{start} read or written: {}{}",
+                explain(error),
+                inode_hint(path, error)
+            );
             Failure::caused_by(error, Failure::Disk, text)
         }
     }

@@ -83,7 +83,15 @@ impl RealIo {
     pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> io::Result<Self> {
         let (reading, replaying) = (Worker::start("read")?, Worker::start("replay")?);
         replaying.run(system::lower_priority_of_thread);
-        Ok(RealIo { writer, reader, inbox, reading, replaying, peers: None, turn: TurnReport::default() })
+        Ok(RealIo {
+            writer,
+            reader,
+            inbox,
+            reading,
+            replaying,
+            peers: None,
+            turn: TurnReport::default(),
+        })
     }
 
     /// Return what has happened since the last call.
@@ -93,7 +101,9 @@ impl RealIo {
 
     /// Read a stored snapshot, for `Event::SnapshotRead`.
     pub fn read_snapshot(&self, index: u64, offer: Option<Message>) {
-        self.read_on(&self.reading, move |reader| Event::SnapshotRead(index, reader.read_snapshot(index), offer));
+        self.read_on(&self.reading, move |reader| {
+            Event::SnapshotRead(index, reader.read_snapshot(index), offer)
+        });
     }
 
     /// Decode a snapshot from the leader, so that this node can answer heartbeats meanwhile.
@@ -113,7 +123,12 @@ impl RealIo {
 impl NodeIo for RealIo {
     fn send(&mut self, message: Outgoing) {
         match message {
-            Outgoing::Raft(offer @ Message { body: Body::InstallSnapshot(_), .. }) => self.turn.offers.push(offer),
+            Outgoing::Raft(
+                offer @ Message {
+                    body: Body::InstallSnapshot(_),
+                    ..
+                },
+            ) => self.turn.offers.push(offer),
             _ => self.peers.as_mut().expect("a cluster").send(message),
         }
     }
@@ -125,7 +140,10 @@ impl NodeIo for RealIo {
     }
 
     fn disconnect(&mut self, node_id: u64, reason: &'static str) {
-        self.peers.as_mut().expect("a cluster").disconnect(node_id, reason);
+        self.peers
+            .as_mut()
+            .expect("a cluster")
+            .disconnect(node_id, reason);
     }
 
     fn save(&mut self, save: Save, install: Option<File>) {
@@ -136,7 +154,8 @@ impl NodeIo for RealIo {
     }
 
     fn store_snapshot(&mut self, compacted: Compacted) {
-        self.writer.put_snapshot(self.turn.compacted.insert(compacted).clone());
+        self.writer
+            .put_snapshot(self.turn.compacted.insert(compacted).clone());
     }
 
     fn make_snapshot(&mut self, index: u64) {
@@ -148,7 +167,11 @@ impl NodeIo for RealIo {
             };
             // The replay builds on the stored file. If that is bad, the node replaces it from memory.
             if let Some(previous) = reader.mark().map(|mark| mark.snapshot.index) {
-                inbox.put(Event::SnapshotRead(previous, reader.read_snapshot(previous), None));
+                inbox.put(Event::SnapshotRead(
+                    previous,
+                    reader.read_snapshot(previous),
+                    None,
+                ));
             }
             Event::SnapshotFailed(index, reason)
         });
@@ -159,7 +182,9 @@ impl NodeIo for RealIo {
         self.read_on(&self.reading, move |reader| loop {
             match reader.read_entries(first, last, PIECE_BYTES) {
                 Err(error) if lacks_descriptors(&error) => inbox.put(Event::EntriesDelayed(error)),
-                result => return Event::EntriesRead(first, result.map_err(|error| explain(&error))),
+                result => {
+                    return Event::EntriesRead(first, result.map_err(|error| explain(&error)))
+                }
             }
             std::thread::sleep(RETRY_INTERVAL);
         });

@@ -32,6 +32,8 @@ impl SnapshotWaiters {
     }
 
     pub fn fail(&mut self, reason: &str) {
-        self.0.drain(..).for_each(|(_, sender)| _ = sender.send(Err(reason.into())));
+        self.0
+            .drain(..)
+            .for_each(|(_, sender)| _ = sender.send(Err(reason.into())));
     }
 }

@@ -56,7 +56,12 @@ impl Listener {
         Listener::bind_each(flag, addresses, true, TRY_PORT_0)
     }
 
-    fn bind_each(flag: &str, addresses: &[Address], is_private: bool, advice: &str) -> Result<Vec<Listener>, Failure> {
+    fn bind_each(
+        flag: &str,
+        addresses: &[Address],
+        is_private: bool,
+        advice: &str,
+    ) -> Result<Vec<Listener>, Failure> {
         let mut listeners = Vec::new();
         for address in addresses {
             // `0.0.0.0:PORT,[::]:PORT` asks for every interface, also of a kernel without IPv6.
@@ -68,7 +73,11 @@ impl Listener {
             listeners.extend(Listener::bind(address, is_private).map_err(|error| {
                 let is_taken = error.kind() == ErrorKind::AddrInUse && !address.is_unix();
                 let advice = if is_taken { advice } else { "" };
-                Failure::caused_by(&error, Failure::Bind, format!("{flag} {address}: {error}{advice}"))
+                Failure::caused_by(
+                    &error,
+                    Failure::Bind,
+                    format!("{flag} {address}: {error}{advice}"),
+                )
             })?);
         }
         Ok(listeners)
@@ -82,21 +91,33 @@ impl Listener {
                 resolved.sort();
                 resolved.dedup();
                 // A hosts file may list `::1` although IPv6 is turned off.
-                let is_missing = |error: &io::Error| error.kind() == ErrorKind::AddrNotAvailable || lacks_ipv6();
+                let is_missing =
+                    |error: &io::Error| error.kind() == ErrorKind::AddrNotAvailable || lacks_ipv6();
                 let has_ipv4 = resolved.iter().any(SocketAddr::is_ipv4);
-                let bound = resolved.into_iter().filter_map(|address| match Listener::bind_tcp(address) {
-                    Err(error) if has_ipv4 && address.is_ipv6() && is_missing(&error) => None,
-                    result => Some(result),
-                });
+                let bound =
+                    resolved
+                        .into_iter()
+                        .filter_map(|address| match Listener::bind_tcp(address) {
+                            Err(error) if has_ipv4 && address.is_ipv6() && is_missing(&error) => {
+                                None
+                            }
+                            result => Some(result),
+                        });
                 bound.collect()
             }
             #[cfg(unix)]
             Address::Unix(path) => {
                 let bound = Bound::Unix(unix::Listener::bind(path, is_private)?);
-                Ok(vec![Listener { bound, address: address.clone(), is_ready: false }])
+                Ok(vec![Listener {
+                    bound,
+                    address: address.clone(),
+                    is_ready: false,
+                }])
             }
             #[cfg(not(unix))]
-            Address::Unix(_) => Err(io::Error::other("Unix sockets are not supported on this system")),
+            Address::Unix(_) => Err(io::Error::other(
+                "Unix sockets are not supported on this system",
+            )),
         }
     }
 
@@ -112,7 +133,11 @@ impl Listener {
         socket.listen(BACKLOG)?;
         let listener = TcpListener::from_std(socket.into());
         let address = Address::Tcp(address.ip().to_string(), listener.local_addr()?.port());
-        Ok(Listener { bound: Bound::Tcp(listener), address, is_ready: false })
+        Ok(Listener {
+            bound: Bound::Tcp(listener),
+            address,
+            is_ready: false,
+        })
     }
 
     /// Have the next `accept` ask the system.
@@ -135,7 +160,11 @@ impl Listener {
             Bound::Tcp(listener) => listener.accept().map(|(stream, peer)| {
                 // A connection on which this fails has already ended, and its first read says so.
                 _ = stream.set_nodelay(true);
-                Accepted { fits: !shortage::is_kept(&stream), stream: Box::new(stream), peer: peer.to_string() }
+                Accepted {
+                    fits: !shortage::is_kept(&stream),
+                    stream: Box::new(stream),
+                    peer: peer.to_string(),
+                }
             }),
             #[cfg(unix)]
             Bound::Unix(listener) => listener.socket.accept().map(|(stream, _)| Accepted {
@@ -146,7 +175,10 @@ impl Listener {
         };
         accepted.map(Some).or_else(|error| {
             use ErrorKind::{ConnectionAborted, ConnectionReset, Interrupted, WouldBlock};
-            self.is_ready = matches!(error.kind(), ConnectionAborted | ConnectionReset | Interrupted);
+            self.is_ready = matches!(
+                error.kind(),
+                ConnectionAborted | ConnectionReset | Interrupted
+            );
             if self.is_ready || error.kind() == WouldBlock {
                 return Ok(None);
             }
@@ -170,7 +202,9 @@ mod unix {
     }
 
     fn file_at(path: &str) -> Option<(u64, u64)> {
-        std::fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+        std::fs::metadata(path)
+            .ok()
+            .map(|found| (found.dev(), found.ino()))
     }
 
     /// Nobody can connect before `listen`, so the mode is set in time. A umask would affect other threads.
@@ -186,13 +220,23 @@ mod unix {
     impl Listener {
         /// Listen at `path`, and replace a socket there on which nobody listens.
         pub fn bind(path: &str, is_private: bool) -> io::Result<Self> {
-            let is_abandoned = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket())
-                && UnixStream::connect(path).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
+            let is_abandoned = std::fs::metadata(path)
+                .is_ok_and(|found| found.file_type().is_socket())
+                && UnixStream::connect(path)
+                    .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused);
             if is_abandoned {
                 std::fs::remove_file(path)?;
             }
-            let socket = if is_private { bind_private(path) } else { UnixListener::bind(path) }?;
-            Ok(Listener { socket, path: path.into(), file: file_at(path) })
+            let socket = if is_private {
+                bind_private(path)
+            } else {
+                UnixListener::bind(path)
+            }?;
+            Ok(Listener {
+                socket,
+                path: path.into(),
+                file: file_at(path),
+            })
         }
     }
 

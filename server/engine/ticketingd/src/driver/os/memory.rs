@@ -51,11 +51,17 @@ mod kernel {
     pub fn allowed() -> Option<(u64, &'static str)> {
         let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
         let limits = [
-            (limit_of_groups(&groups, Path::new("/sys/fs/cgroup")), "the container"),
+            (
+                limit_of_groups(&groups, Path::new("/sys/fs/cgroup")),
+                "the container",
+            ),
             (getrlimit(Resource::As).current, "ulimit -v"),
             (getrlimit(Resource::Data).current, "ulimit -d"),
         ];
-        limits.into_iter().filter_map(|(bytes, source)| Some((bytes?, source))).min_by_key(|&(bytes, _)| bytes)
+        limits
+            .into_iter()
+            .filter_map(|(bytes, source)| Some((bytes?, source)))
+            .min_by_key(|&(bytes, _)| bytes)
     }
 
     /// Return the lowest limit of these control groups and their parents. In a container, `root` may
@@ -65,10 +71,18 @@ mod kernel {
             let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
             let (folder, file) = match controllers {
                 "" => ("", "memory.max"),
-                _ if controllers.split(',').any(|name| name == "memory") => ("memory", "memory.limit_in_bytes"),
+                _ if controllers.split(',').any(|name| name == "memory") => {
+                    ("memory", "memory.limit_in_bytes")
+                }
                 _ => return None,
             };
-            let read = |group| read_to_string(root.join(folder).join(group).join(file)).ok()?.trim().parse().ok();
+            let read = |group| {
+                read_to_string(root.join(folder).join(group).join(file))
+                    .ok()?
+                    .trim()
+                    .parse()
+                    .ok()
+            };
             Path::new(group).ancestors().filter_map(read).min()
         });
         limits.min().filter(|&bytes| bytes < UNLIMITED_BYTES)
@@ -80,12 +94,26 @@ mod kernel {
         const SOL_SOCKET: c_int = 1;
         const SO_MEMINFO: c_int = 55;
         unsafe extern "C" {
-            fn getsockopt(socket: c_int, level: c_int, name: c_int, value: *mut c_void, length: *mut u32) -> c_int;
+            fn getsockopt(
+                socket: c_int,
+                level: c_int,
+                name: c_int,
+                value: *mut c_void,
+                length: *mut u32,
+            ) -> c_int;
         }
         let mut counters = [0_u32; 6];
         let mut length = size_of_val(&counters) as u32;
         // SAFETY: the kernel writes at most `length` bytes. If the call fails, the counters stay 0.
-        unsafe { getsockopt(socket.as_raw_fd(), SOL_SOCKET, SO_MEMINFO, counters.as_mut_ptr().cast(), &mut length) };
+        unsafe {
+            getsockopt(
+                socket.as_raw_fd(),
+                SOL_SOCKET,
+                SO_MEMINFO,
+                counters.as_mut_ptr().cast(),
+                &mut length,
+            )
+        };
         // A Unix socket counts its output as in flight, and a TCP socket as queued.
         let [unread, _, in_flight, _, _, queued] = counters;
         unread as usize + in_flight.max(queued) as usize
@@ -103,7 +131,12 @@ mod kernel {
             std::fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             std::fs::write(root.join(file), text).unwrap();
         }
-        let groups = ["0::/pod/server\n", "4:memory:/old/gone\n0::/\n", "4:memory:/\n3:cpu:/old\n", ""];
+        let groups = [
+            "0::/pod/server\n",
+            "4:memory:/old/gone\n0::/\n",
+            "4:memory:/\n3:cpu:/old\n",
+            "",
+        ];
         let found = groups.map(|groups| limit_of_groups(groups, &root));
         std::fs::remove_dir_all(root).unwrap();
         assert_eq!(found, [Some(2000), Some(1000), None, None]);

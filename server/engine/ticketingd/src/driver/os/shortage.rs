@@ -13,7 +13,8 @@ pub const KEPT_FOR_HANDSHAKES: u64 = 8;
 
 /// Return the size of a part of the kept descriptors. If the limit is tiny, only half of it is kept.
 pub fn share(kept: u64) -> usize {
-    kept.min(file_limit().saturating_mul(kept) / (2 * KEPT_DESCRIPTORS)).max(2) as usize
+    kept.min(file_limit().saturating_mul(kept) / (2 * KEPT_DESCRIPTORS))
+        .max(2) as usize
 }
 
 /// Whether a new descriptor is one of the kept ones. The system assigns the lowest free descriptor, so nothing has

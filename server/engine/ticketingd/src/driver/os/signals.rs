@@ -42,7 +42,10 @@ impl Signals {
         let watchdog = threads::start("start", move || {
             while !stop.load(SeqCst) && started.recv_timeout(POLL_INTERVAL) == Err(Timeout) {}
             if started.recv_timeout(START_AFTER_SIGNAL) == Err(Timeout) {
-                threads::end_log("ticketingd: stopped before it could listen; DNS or the disk may be slow\n".into());
+                threads::end_log(
+                    "ticketingd: stopped before it could listen; DNS or the disk may be slow\n"
+                        .into(),
+                );
                 std::process::exit(0);
             }
         })?;

@@ -86,7 +86,9 @@ struct Opening {
 impl Opening {
     /// Answer the ClientHello if it has arrived.
     fn accept(&mut self) -> Result<Option<ServerConnection>, (rustls::Error, AcceptedAlert)> {
-        let Some(accepted) = self.acceptor.accept()? else { return Ok(None) };
+        let Some(accepted) = self.acceptor.accept()? else {
+            return Ok(None);
+        };
         let config = self.configs.choose(&accepted.client_hello());
         accepted.into_connection(config).map(Some)
     }
@@ -111,8 +113,19 @@ pub struct Socket {
 impl Socket {
     pub fn new(stream: Box<dyn Stream>, tls: Option<Arc<Configs>>) -> Self {
         Socket {
-            wire: Wire { stream, is_readable: false, is_hung_up: false, has_read: false, failure: 0 },
-            opening: tls.map(|configs| Box::new(Opening { acceptor: Acceptor::default(), configs })),
+            wire: Wire {
+                stream,
+                is_readable: false,
+                is_hung_up: false,
+                has_read: false,
+                failure: 0,
+            },
+            opening: tls.map(|configs| {
+                Box::new(Opening {
+                    acceptor: Acceptor::default(),
+                    configs,
+                })
+            }),
             tls: None,
             has_plaintext: false,
             has_ended: false,
@@ -124,7 +137,10 @@ impl Socket {
 
     /// Wrap a stream that this server has connected. With TLS, the other side needs a certificate for
     /// this host name or IP address. Call `write` whenever `wants_write`, but with no data while `is_securing`.
-    pub fn dialed(stream: Box<dyn Stream>, tls: Option<(Arc<ClientConfig>, &str)>) -> Result<Socket, String> {
+    pub fn dialed(
+        stream: Box<dyn Stream>,
+        tls: Option<(Arc<ClientConfig>, &str)>,
+    ) -> Result<Socket, String> {
         let mut socket = Socket::new(stream, None);
         // The event that reported the connection may also have reported input.
         socket.wire.is_readable = true;
@@ -132,7 +148,8 @@ impl Socket {
             // A certificate has no place for the zone of an IPv6 address.
             let name = ServerName::try_from(host.split('%').next().unwrap_or(host).to_owned())
                 .map_err(|_| format!("TLS needs a valid host name or IP address (got {host:?})"))?;
-            let tls = ClientConnection::new(config, name).map_err(|error| format!("TLS can't be set up: {error}"))?;
+            let tls = ClientConnection::new(config, name)
+                .map_err(|error| format!("TLS can't be set up: {error}"))?;
             socket.tls = Some(Box::new(tls.into()));
         }
         Ok(socket)
@@ -144,11 +161,15 @@ impl Socket {
 
     /// Return the system's text for the error that ended the connection, if there was one.
     pub fn failure(&self) -> Option<String> {
-        (self.wire.failure != 0).then(|| ticketing_node::explain(&io::Error::from_raw_os_error(self.wire.failure)))
+        (self.wire.failure != 0)
+            .then(|| ticketing_node::explain(&io::Error::from_raw_os_error(self.wire.failure)))
     }
 
     pub fn register(&mut self, registry: &Registry, token: Token) {
-        if registry.register(&mut self.wire.stream, token, Interest::READABLE).is_err() {
+        if registry
+            .register(&mut self.wire.stream, token, Interest::READABLE)
+            .is_err()
+        {
             self.fail();
         }
     }
@@ -156,7 +177,10 @@ impl Socket {
     /// Give a registered socket another token. Input that is already waiting causes a new event.
     pub fn reregister(&mut self, registry: &Registry, token: Token) {
         self.awaits_room = false;
-        if registry.reregister(&mut self.wire.stream, token, Interest::READABLE).is_err() {
+        if registry
+            .reregister(&mut self.wire.stream, token, Interest::READABLE)
+            .is_err()
+        {
             self.fail();
         }
     }
@@ -164,8 +188,15 @@ impl Socket {
     /// Ask for an event when the socket has room again, or stop asking.
     pub fn await_room(&mut self, registry: &Registry, token: Token, wanted: bool) {
         if std::mem::replace(&mut self.awaits_room, wanted) != wanted {
-            let interest = if wanted { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
-            if registry.reregister(&mut self.wire.stream, token, interest).is_err() {
+            let interest = if wanted {
+                Interest::READABLE | Interest::WRITABLE
+            } else {
+                Interest::READABLE
+            };
+            if registry
+                .reregister(&mut self.wire.stream, token, interest)
+                .is_err()
+            {
                 self.fail();
             }
         }
@@ -199,7 +230,11 @@ impl Socket {
     }
 
     fn has_unread_byte(&self) -> bool {
-        self.wire.stream.options().peek(&mut [MaybeUninit::uninit()]).is_ok_and(|it| it > 0)
+        self.wire
+            .stream
+            .options()
+            .peek(&mut [MaybeUninit::uninit()])
+            .is_ok_and(|it| it > 0)
     }
 
     pub fn is_securing(&self) -> bool {
@@ -228,13 +263,18 @@ impl Socket {
 
     /// Return the memory that TLS and the kernel may use for this connection's unsent and unread bytes.
     pub fn buffered_bytes(&self) -> usize {
-        super::memory::queued_bytes(&self.wire.stream.options()) + usize::from(self.wants_write()) * TLS_OUTPUT_BYTES
+        super::memory::queued_bytes(&self.wire.stream.options())
+            + usize::from(self.wants_write()) * TLS_OUTPUT_BYTES
     }
 
     /// Send nothing more, and have the kernel discard the unsent bytes when the socket is closed.
     pub fn abandon(&mut self) {
         self.is_mute = true;
-        _ = self.wire.stream.options().set_linger(Some(std::time::Duration::ZERO));
+        _ = self
+            .wire
+            .stream
+            .options()
+            .set_linger(Some(std::time::Duration::ZERO));
     }
 
     /// Whether TLS has output of its own.
@@ -252,7 +292,9 @@ impl Socket {
             return Ok(0);
         }
         let mut input = |result: io::Result<usize>| {
-            self.has_ended |= result.as_ref().map_or_else(|error| !is_transient(error), |&bytes| bytes == 0);
+            self.has_ended |= result
+                .as_ref()
+                .map_or_else(|error| !is_transient(error), |&bytes| bytes == 0);
             result.unwrap_or(0)
         };
         let (mut filled, mut reads) = (0, 0);
@@ -273,9 +315,13 @@ impl Socket {
                 }
             }
         }
-        let Some(tls) = &mut self.tls else { return Ok(input(self.wire.read(buffer))) };
+        let Some(tls) = &mut self.tls else {
+            return Ok(input(self.wire.read(buffer)));
+        };
         while filled < buffer.len() {
-            if let Some(Err(error)) = std::mem::take(&mut has_records).then(|| tls.process_new_packets()) {
+            if let Some(Err(error)) =
+                std::mem::take(&mut has_records).then(|| tls.process_new_packets())
+            {
                 // Send the alert that tells the peer what went wrong.
                 _ = tls.write_tls(&mut self.wire.stream);
                 self.tls = None;

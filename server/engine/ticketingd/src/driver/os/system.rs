@@ -10,12 +10,17 @@ pub use self::platform::*;
 
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("the system has no random numbers");
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .expect("the system has no random numbers");
     bytes
 }
 
 pub fn unix_ms() -> u64 {
-    std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+    std::time::SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_millis() as u64
 }
 
 /// Let the other threads go first. Only Linux has a priority for each thread.
@@ -42,15 +47,20 @@ pub fn use_built_in_resolver() {
 /// Look up the addresses of a host. This may block for many seconds.
 pub fn look_up(place: impl ToSocketAddrs) -> io::Result<Vec<SocketAddr>> {
     let limit = match cfg!(all(target_os = "linux", target_feature = "crt-static")) {
-        true => " (this static program asks only /etc/hosts and DNS, and ignores /etc/nsswitch.conf)",
+        true => {
+            " (this static program asks only /etc/hosts and DNS, and ignores /etc/nsswitch.conf)"
+        }
         false => "",
     };
-    place.to_socket_addrs().map(Vec::from_iter).map_err(|error| {
-        match explain(&error).strip_prefix("failed to lookup address information: ") {
-            Some(cause) => io::Error::new(error.kind(), format!("{cause}{limit}")),
-            None => error,
-        }
-    })
+    place
+        .to_socket_addrs()
+        .map(Vec::from_iter)
+        .map_err(|error| {
+            match explain(&error).strip_prefix("failed to lookup address information: ") {
+                Some(cause) => io::Error::new(error.kind(), format!("{cause}{limit}")),
+                None => error,
+            }
+        })
 }
 
 #[cfg(unix)]
@@ -97,7 +107,10 @@ mod platform {
             if file_limit() < needed {
                 _ = setrlimit(
                     Resource::Nofile,
-                    Rlimit { current: Some(needed.min(maximum.unwrap_or(needed))), maximum },
+                    Rlimit {
+                        current: Some(needed.min(maximum.unwrap_or(needed))),
+                        maximum,
+                    },
                 );
             }
         }
@@ -113,39 +126,76 @@ mod platform {
     /// Return the name, description and value of each process metric.
     pub fn usage() -> Vec<(&'static str, &'static str, f64)> {
         let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-        let pages = statm.split(' ').nth(1).and_then(|pages| pages.parse::<usize>().ok());
+        let pages = statm
+            .split(' ')
+            .nth(1)
+            .and_then(|pages| pages.parse::<usize>().ok());
         // Since Linux 6.2, the size of this directory is the number of its entries.
         let open = match Path::new("/proc/self/fd") {
-            folder if folder.metadata().is_ok_and(|it| it.len() > 0) => folder.metadata().map(|it| it.len() as usize),
+            folder if folder.metadata().is_ok_and(|it| it.len() > 0) => {
+                folder.metadata().map(|it| it.len() as usize)
+            }
             folder => folder.read_dir().map(Iterator::count),
         };
         let resident = pages.map(|pages| (pages * rustix::param::page_size()) as f64);
         let all = [
-            ("process_cpu_seconds_total", "User and system CPU time.", Some(cpu_clock_ns() as f64 / 1e9)),
-            ("process_resident_memory_bytes", "Resident memory.", resident),
-            ("process_open_fds", "Open file descriptors.", open.ok().map(|count| count as f64)),
-            ("process_max_fds", "Limit on open file descriptors.", Some(file_limit() as f64)),
+            (
+                "process_cpu_seconds_total",
+                "User and system CPU time.",
+                Some(cpu_clock_ns() as f64 / 1e9),
+            ),
+            (
+                "process_resident_memory_bytes",
+                "Resident memory.",
+                resident,
+            ),
+            (
+                "process_open_fds",
+                "Open file descriptors.",
+                open.ok().map(|count| count as f64),
+            ),
+            (
+                "process_max_fds",
+                "Limit on open file descriptors.",
+                Some(file_limit() as f64),
+            ),
         ];
-        all.into_iter().filter_map(|(name, about, value)| Some((name, about, value?))).collect()
+        all.into_iter()
+            .filter_map(|(name, about, value)| Some((name, about, value?)))
+            .collect()
     }
 
     /// Whether standard error is systemd's journal. The variable alone may be inherited by a redirected process.
     pub fn logs_to_journal() -> bool {
-        let (named, own) = (std::env::var("JOURNAL_STREAM"), rustix::fs::fstat(std::io::stderr()));
-        named.is_ok_and(|named| own.is_ok_and(|own| named == format!("{}:{}", own.st_dev, own.st_ino)))
+        let (named, own) = (
+            std::env::var("JOURNAL_STREAM"),
+            rustix::fs::fstat(std::io::stderr()),
+        );
+        named.is_ok_and(|named| {
+            own.is_ok_and(|own| named == format!("{}:{}", own.st_dev, own.st_ino))
+        })
     }
 
     /// Send a state such as `READY=1` to systemd. The server keeps working if that fails.
     pub fn notify(state: &str) {
-        let Ok(name) = std::env::var("NOTIFY_SOCKET") else { return };
+        let Ok(name) = std::env::var("NOTIFY_SOCKET") else {
+            return;
+        };
         let address = match name.strip_prefix('@') {
             #[cfg(target_os = "linux")]
-            Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
+            Some(name) => {
+                <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)
+            }
             _ => SocketAddr::from_pathname(&name),
         };
-        let state = format!("{state}\nMONOTONIC_USEC={}", read(ClockId::Monotonic) / 1000);
+        let state = format!(
+            "{state}\nMONOTONIC_USEC={}",
+            read(ClockId::Monotonic) / 1000
+        );
         if let (Ok(socket), Ok(address)) = (UnixDatagram::unbound(), address) {
-            _ = socket.set_nonblocking(true).and_then(|()| socket.send_to_addr(state.as_bytes(), &address));
+            _ = socket
+                .set_nonblocking(true)
+                .and_then(|()| socket.send_to_addr(state.as_bytes(), &address));
         }
     }
 

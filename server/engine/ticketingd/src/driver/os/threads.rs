@@ -28,8 +28,12 @@ static LOG: OnceLock<SyncSender<Line>> = OnceLock::new();
 
 /// Only call this while the server starts.
 pub fn start(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
-    let builder = std::thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
-    builder.spawn(run).map_err(|error| io::Error::other(NoThread(error)))
+    let builder = std::thread::Builder::new()
+        .name(name.into())
+        .stack_size(STACK_BYTES);
+    builder
+        .spawn(run)
+        .map_err(|error| io::Error::other(NoThread(error)))
 }
 
 /// A thread that runs jobs in order. It ends when its jobs are done and all clones are dropped.
@@ -55,7 +59,11 @@ impl Worker {
     }
 
     /// Queue a job that has a result. `waker` is woken once the result is there.
-    pub fn task<T: Send + 'static>(&self, waker: &Arc<Waker>, work: impl FnOnce() -> T + Send + 'static) -> Task<T> {
+    pub fn task<T: Send + 'static>(
+        &self,
+        waker: &Arc<Waker>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Task<T> {
         let ((done, result), waker) = (sync_channel(1), waker.clone());
         self.run(move || {
             _ = done.send(work());
@@ -84,7 +92,10 @@ pub fn start_log() -> io::Result<impl Fn(String)> {
         for (mut line, _done) in queued {
             if dropped.load(Relaxed) != reported {
                 reported = dropped.load(Relaxed);
-                line += &with_priority(Level::Warning, format!("log lines dropped so far: {reported}\n"));
+                line += &with_priority(
+                    Level::Warning,
+                    format!("log lines dropped so far: {reported}\n"),
+                );
             }
             if io::stderr().write_all(line.as_bytes()).is_err() {
                 dropped.fetch_add(1, Relaxed);

@@ -101,23 +101,47 @@ pub struct Watcher {
 
 impl Watcher {
     /// Watch these files, given with the contents that are in use.
-    pub fn new(access: Access, doors: Vec<(Door, PathBuf)>, tls: Vec<(&'static str, TlsFiles, Pems)>) -> Self {
+    pub fn new(
+        access: Access,
+        doors: Vec<(Door, PathBuf)>,
+        tls: Vec<(&'static str, TlsFiles, Pems)>,
+    ) -> Self {
         // A pipe, such as the shell's `<(command)`, can be read only once.
-        let is_file = [&access.secret_file, &access.access_file].map(|it| it.as_ref().is_some_and(|it| it.is_file()));
+        let is_file = [&access.secret_file, &access.access_file]
+            .map(|it| it.as_ref().is_some_and(|it| it.is_file()));
         let doors = doors.into_iter().filter(|(_, path)| path.is_file());
         let watched = |door| Watched::new(Ok(access.privileged[door as usize].clone()));
-        let tls = tls.into_iter().filter(|(_, files, _)| files.paths().all(|path| path.is_file()));
+        let tls = tls
+            .into_iter()
+            .filter(|(_, files, _)| files.paths().all(|path| path.is_file()));
         let port = |(name, files, used): (_, TlsFiles, Pems)| {
-            let unfit = files.unfit_roles(&used).into_iter().map(|(role, _)| role).collect();
-            PortFiles { name, files, watched: Watched::new(Ok(used)), unfit }
+            let unfit = files
+                .unfit_roles(&used)
+                .into_iter()
+                .map(|(role, _)| role)
+                .collect();
+            PortFiles {
+                name,
+                files,
+                watched: Watched::new(Ok(used)),
+                unfit,
+            }
         };
         let mut contents = access.read_again([false; 2]);
         if let (Ok(secrets), true) = (&mut contents.0, is_file[0]) {
             // This is how the secret file yields them.
-            secrets.iter_mut().for_each(|secret| secret.prefix = Some(Vec::new()));
+            secrets
+                .iter_mut()
+                .for_each(|secret| secret.prefix = Some(Vec::new()));
         }
         Watcher {
-            doors: doors.map(|(door, path)| DoorFile { door, path, watched: watched(door) }).collect(),
+            doors: doors
+                .map(|(door, path)| DoorFile {
+                    door,
+                    path,
+                    watched: watched(door),
+                })
+                .collect(),
             first: access.clone(),
             in_use: access,
             is_file,
@@ -129,7 +153,10 @@ impl Watcher {
 
     /// Start the thread that watches the files. A message to the returned sender reloads them at once.
     /// `wake` is called after each update.
-    pub fn start(mut self, wake: impl Fn() + Send + 'static) -> io::Result<(Sender<()>, Receiver<Update>)> {
+    pub fn start(
+        mut self,
+        wake: impl Fn() + Send + 'static,
+    ) -> io::Result<(Sender<()>, Receiver<Update>)> {
         let ((ask, asked), (updates, updated)) = (channel(), channel());
         threads::start("watch", move || loop {
             let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
@@ -146,15 +173,23 @@ impl Watcher {
 
     /// Return the names of the files that are watched.
     pub fn files(&self) -> impl Iterator<Item = &'static str> + '_ {
-        let access = ACCESS_FILES.into_iter().zip(self.is_file).filter_map(|(file, is_file)| is_file.then_some(file));
-        access.chain(self.doors.iter().map(|file| file.door.setting())).chain(self.tls.iter().map(|tls| tls.name))
+        let access = ACCESS_FILES
+            .into_iter()
+            .zip(self.is_file)
+            .filter_map(|(file, is_file)| is_file.then_some(file));
+        access
+            .chain(self.doors.iter().map(|file| file.door.setting()))
+            .chain(self.tls.iter().map(|tls| tls.name))
     }
 
     /// Read the files, and return what the server has to do.
     pub fn poll(&mut self, is_asked: bool, now: u64) -> Vec<Update> {
         let (mut updates, mut outcomes) = (Vec::new(), Vec::new());
         let found = self.first.read_again(self.is_file);
-        if let Some(found) = self.contents.look(found, is_asked && self.is_file.contains(&true)) {
+        if let Some(found) = self
+            .contents
+            .look(found, is_asked && self.is_file.contains(&true))
+        {
             let before = self.in_use.secrets.clone();
             let problems = self.in_use.reload(found.clone());
             if problems == [None, None] {
@@ -164,15 +199,32 @@ impl Watcher {
             }
             outcomes.extend(ACCESS_FILES.into_iter().zip(problems));
         }
-        outcomes.extend((0..self.doors.len()).filter_map(|at| self.poll_door(at, is_asked, &mut updates)));
-        for PortFiles { name, files, watched, unfit } in &mut self.tls {
+        outcomes.extend(
+            (0..self.doors.len()).filter_map(|at| self.poll_door(at, is_asked, &mut updates)),
+        );
+        for PortFiles {
+            name,
+            files,
+            watched,
+            unfit,
+        } in &mut self.tls
+        {
             // Whether a certificate is accepted may depend on the time.
-            let is_retry = self.failing.get(name).is_some_and(|&(_, due_ns)| due_ns <= now);
+            let is_retry = self
+                .failing
+                .get(name)
+                .is_some_and(|&(_, due_ns)| due_ns <= now);
             if let Some(found) = watched.look(files.read(), is_asked || is_retry) {
-                let loaded = found.as_ref().map_err(Clone::clone).and_then(|pems| files.reload(pems, unfit));
+                let loaded = found
+                    .as_ref()
+                    .map_err(Clone::clone)
+                    .and_then(|pems| files.reload(pems, unfit));
                 outcomes.push((
                     name,
-                    loaded.map(|tls| updates.push(Update::Tls(name, tls))).err().map(|why| why.to_string()),
+                    loaded
+                        .map(|tls| updates.push(Update::Tls(name, tls)))
+                        .err()
+                        .map(|why| why.to_string()),
                 ));
             }
         }
@@ -193,11 +245,19 @@ impl Watcher {
         is_asked: bool,
         updates: &mut Vec<Update>,
     ) -> Option<(&'static str, Option<String>)> {
-        let DoorFile { door, ref path, ref mut watched } = self.doors[at];
+        let DoorFile {
+            door,
+            ref path,
+            ref mut watched,
+        } = self.doors[at];
         let (access, known) = (&self.in_use, &self.in_use.privileged[door as usize]);
         let found = door.read(path).and_then(|found| {
-            let added = found.iter().filter(|new| known.iter().all(|old| old.value != new.value));
-            Ok(access.check_apart(door, &Vec::from_iter(added.cloned())).map(|()| found)?)
+            let added = found
+                .iter()
+                .filter(|new| known.iter().all(|old| old.value != new.value));
+            Ok(access
+                .check_apart(door, &Vec::from_iter(added.cloned()))
+                .map(|()| found)?)
         });
         let problem = match watched.look(found, is_asked)? {
             Ok(found) => {
@@ -214,16 +274,33 @@ impl Watcher {
     }
 
     /// Record how loading these files went, and return the reports that are due.
-    fn reports(&mut self, outcomes: Vec<(&'static str, Option<String>)>, is_asked: bool, now: u64) -> Vec<Update> {
+    fn reports(
+        &mut self,
+        outcomes: Vec<(&'static str, Option<String>)>,
+        is_asked: bool,
+        now: u64,
+    ) -> Vec<Update> {
         let mut reports = Vec::new();
         for (file, problem) in outcomes {
             match problem {
-                None => reports.extend(self.failing.remove(file).map(|_| Update::Failing(file, None))),
-                Some(why) if self.failing.get(file).is_some_and(|(known, _)| *known == why) => {}
+                None => reports.extend(
+                    self.failing
+                        .remove(file)
+                        .map(|_| Update::Failing(file, None)),
+                ),
+                Some(why)
+                    if self
+                        .failing
+                        .get(file)
+                        .is_some_and(|(known, _)| *known == why) => {}
                 Some(why) => _ = self.failing.insert(file, (why, now)),
             }
         }
-        for (file, (why, due_ns)) in self.failing.iter_mut().filter(|(_, (_, due_ns))| is_asked || *due_ns <= now) {
+        for (file, (why, due_ns)) in self
+            .failing
+            .iter_mut()
+            .filter(|(_, (_, due_ns))| is_asked || *due_ns <= now)
+        {
             *due_ns = now + REPEAT_NS;
             reports.push(Update::Failing(file, Some(why.clone())));
         }
@@ -249,7 +326,13 @@ mod tests {
         std::fs::write(&path, "").unwrap();
         let secrets = vec![Secret::new("default", b"a-secret").unwrap()];
         let (rules, privileged) = Default::default();
-        let access = Access { secret_file: Some(path.clone()), secrets, access_file: None, rules, privileged };
+        let access = Access {
+            secret_file: Some(path.clone()),
+            secrets,
+            access_file: None,
+            rules,
+            privileged,
+        };
         let (mut watcher, mut reports) = (Watcher::new(access, Vec::new(), Vec::new()), Vec::new());
         for second in (0..300).step_by(2) {
             if second == 130 {

@@ -26,19 +26,25 @@ impl<C: Core> Reloader<'_, C> {
         match update {
             Update::Access(found) => {
                 for problem in found.without_rule() {
-                    self.log.always(Level::Error, "settings", &problem, Vec::new());
+                    self.log
+                        .always(Level::Error, "settings", &problem, Vec::new());
                 }
                 for warning in found.warnings() {
-                    self.log.always(Level::Warning, "settings", &warning, Vec::new());
+                    self.log
+                        .always(Level::Warning, "settings", &warning, Vec::new());
                 }
                 self.use_secrets(found.secrets, Level::Info, "reloaded", now);
             }
-            Update::Narrowed(secrets) => self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now),
+            Update::Narrowed(secrets) => {
+                self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now)
+            }
             Update::Privileged(door, secrets) => {
                 match door {
                     Door::Admin => {
                         let of_port = self.admin.iter_mut().map(|admin| &mut admin.guard);
-                        of_port.chain(&mut self.web.guards.console).for_each(|guard| guard.replace(&secrets));
+                        of_port
+                            .chain(&mut self.web.guards.console)
+                            .for_each(|guard| guard.replace(&secrets));
                     }
                     Door::Status => {
                         if let Some(guard) = &mut self.web.guards.pages {
@@ -52,11 +58,14 @@ impl<C: Core> Reloader<'_, C> {
                     }
                 }
                 for warning in secrets::weak(&secrets) {
-                    self.log.always(Level::Warning, "settings", &warning, Vec::new());
+                    self.log
+                        .always(Level::Warning, "settings", &warning, Vec::new());
                 }
                 let mut fields = what(files::subject(door.setting()));
-                fields
-                    .extend((door != Door::Status).then(|| ("names", Value::list(secrets.iter().map(|it| &it.name)))));
+                fields.extend(
+                    (door != Door::Status)
+                        .then(|| ("names", Value::list(secrets.iter().map(|it| &it.name)))),
+                );
                 self.log.always(Level::Info, "reloaded", "", fields);
             }
             Update::Tls(file, tls) => {
@@ -76,12 +85,18 @@ impl<C: Core> Reloader<'_, C> {
                 let expiries = &mut self.web.process.expiries;
                 expiries.retain(|(old, _)| tls.expiries.iter().all(|(new, _)| new != old));
                 expiries.extend(tls.expiries);
-                self.log.always(Level::Info, "reloaded", "", what(files::subject(file)));
+                self.log
+                    .always(Level::Info, "reloaded", "", what(files::subject(file)));
             }
             Update::Failing(file, why) => {
                 self.web.process.failing.insert(file, why.is_some());
                 if let Some(why) = why {
-                    self.log.always(Level::Error, "reload_failed", &why, what(files::subject(file)));
+                    self.log.always(
+                        Level::Error,
+                        "reload_failed",
+                        &why,
+                        what(files::subject(file)),
+                    );
                 }
             }
             Update::Done => system::notify("READY=1"),
@@ -91,6 +106,11 @@ impl<C: Core> Reloader<'_, C> {
     fn use_secrets(&mut self, secrets: Vec<Secret>, level: Level, event: &str, now: u64) {
         let names = Value::list(secrets.iter().map(|secret| &secret.name));
         self.core.dispatcher().replace_secrets(secrets, now);
-        self.log.always(level, event, "", vec![("what", Value::text("secrets")), ("names", names)]);
+        self.log.always(
+            level,
+            event,
+            "",
+            vec![("what", Value::text("secrets")), ("names", names)],
+        );
     }
 }

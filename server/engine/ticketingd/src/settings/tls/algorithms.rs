@@ -28,11 +28,20 @@ pub enum Key {
 
 impl Key {
     pub fn of(certificate: &Certificate) -> Key {
-        let ids = Vec::from_iter(elements(&certificate.key_algorithm).into_iter().flatten().map(oid));
+        let ids = Vec::from_iter(
+            elements(&certificate.key_algorithm)
+                .into_iter()
+                .flatten()
+                .map(oid),
+        );
         match Vec::from_iter(ids.iter().map(String::as_str))[..] {
             ["1.2.840.113549.1.1.1", ..] => {
-                let modulus = sequence(&certificate.key).and_then(|it| Some(it.first()?.value())).unwrap_or_default();
-                Key::Rsa { bits: 8 * modulus.iter().skip_while(|&&byte| byte == 0).count() }
+                let modulus = sequence(&certificate.key)
+                    .and_then(|it| Some(it.first()?.value()))
+                    .unwrap_or_default();
+                Key::Rsa {
+                    bits: 8 * modulus.iter().skip_while(|&&byte| byte == 0).count(),
+                }
             }
             [_, "1.2.840.10045.3.1.7" | "1.3.132.0.34"] => match certificate.key.first() {
                 Some(4) => Key::Supported,
@@ -41,10 +50,17 @@ impl Key {
             ["1.3.101.112"] => Key::Supported,
             [_, "1.3.132.0.35"] => Key::Unsupported("a P-521 key"),
             ["1.3.101.113"] => Key::Unsupported("an Ed448 key"),
-            ["1.2.840.113549.1.1.10", ..] => Key::Unsupported("an RSA key that is restricted to PSS"),
-            ["1.2.840.10045.2.1", "(unreadable)"] => Key::Unknown("a key with explicit curve parameters".into()),
+            ["1.2.840.113549.1.1.10", ..] => {
+                Key::Unsupported("an RSA key that is restricted to PSS")
+            }
+            ["1.2.840.10045.2.1", "(unreadable)"] => {
+                Key::Unknown("a key with explicit curve parameters".into())
+            }
             ["1.2.840.10045.2.1", curve] => Key::Unknown(format!("a key on the curve {curve}")),
-            _ => Key::Unknown(format!("a key of the type {}", ids.first().map_or("", String::as_str))),
+            _ => Key::Unknown(format!(
+                "a key of the type {}",
+                ids.first().map_or("", String::as_str)
+            )),
         }
     }
 
@@ -53,11 +69,20 @@ impl Key {
     }
 
     pub fn can_sign(&self) -> bool {
-        matches!(self, Key::Supported | Key::Rsa { bits: 2048 | 3072 | 4096 })
+        matches!(
+            self,
+            Key::Supported
+                | Key::Rsa {
+                    bits: 2048 | 3072 | 4096
+                }
+        )
     }
 
     fn is_strong(&self) -> bool {
-        matches!(self, Key::Supported | Key::Unsupported(_) | Key::Rsa { bits: 2048.. })
+        matches!(
+            self,
+            Key::Supported | Key::Unsupported(_) | Key::Rsa { bits: 2048.. }
+        )
     }
 
     /// Return the end of a sentence that says that a certificate's key can't be used.
@@ -79,12 +104,17 @@ impl fmt::Display for Key {
 
 /// Return the name of a certificate's signature algorithm, and whether it is known to be strong.
 fn signature_kind(certificate: &Certificate) -> (String, bool) {
-    let id = elements(&certificate.signature_algorithm).and_then(|it| it.first().copied()).map(oid).unwrap_or_default();
+    let id = elements(&certificate.signature_algorithm)
+        .and_then(|it| it.first().copied())
+        .map(oid)
+        .unwrap_or_default();
     let (name, is_strong) = match id.as_str() {
         "1.2.840.113549.1.1.4" => ("RSA with MD5", false),
         "1.2.840.113549.1.1.5" => ("RSA with SHA-1", false),
         "1.2.840.113549.1.1.10" => (PSS, true),
-        "1.2.840.113549.1.1.11" | "1.2.840.113549.1.1.12" | "1.2.840.113549.1.1.13" => ("RSA", true),
+        "1.2.840.113549.1.1.11" | "1.2.840.113549.1.1.12" | "1.2.840.113549.1.1.13" => {
+            ("RSA", true)
+        }
         "1.2.840.113549.1.1.14" => ("RSA with SHA-224", true),
         "1.2.840.10045.4.1" => ("ECDSA with SHA-1", false),
         "1.2.840.10045.4.3.1" => ("ECDSA with SHA-224", true),
@@ -97,12 +127,18 @@ fn signature_kind(certificate: &Certificate) -> (String, bool) {
 }
 
 /// Return why the signature of `issuer` on `certificate` can't be verified, if it can't.
-pub fn obstacle(algorithms: Algorithms, certificate: &Certificate, issuer: &Certificate) -> Option<String> {
+pub fn obstacle(
+    algorithms: Algorithms,
+    certificate: &Certificate,
+    issuer: &Certificate,
+) -> Option<String> {
     let key = Key::of(issuer);
     if !key.can_verify() {
         return Some(format!("the CA {} {}", issuer.name(), key.problem()));
     }
-    let is_supported = algorithms.iter().any(|it| *it.signature_alg_id() == certificate.signature_algorithm);
+    let is_supported = algorithms
+        .iter()
+        .any(|it| *it.signature_alg_id() == certificate.signature_algorithm);
     let (name, (kind, _)) = (certificate.name(), signature_kind(certificate));
     (!is_supported).then(|| match kind.as_str() {
         PSS => format!(
@@ -117,15 +153,29 @@ pub fn obstacle(algorithms: Algorithms, certificate: &Certificate, issuer: &Cert
 
 /// Check the signature of one certificate of the CA file on another. The operator trusts both, so a
 /// signature that ring can't verify only has to be of a strong kind.
-pub fn check_link(algorithms: Algorithms, certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
+pub fn check_link(
+    algorithms: Algorithms,
+    certificate: &Certificate,
+    issuer: &Certificate,
+) -> Result<(), String> {
     if let Some(why) = obstacle(algorithms, certificate, issuer) {
-        return if Key::of(issuer).is_strong() && signature_kind(certificate).1 { Ok(()) } else { Err(why) };
+        return if Key::of(issuer).is_strong() && signature_kind(certificate).1 {
+            Ok(())
+        } else {
+            Err(why)
+        };
     }
-    let mut fitting = algorithms.iter().filter(|it| *it.signature_alg_id() == certificate.signature_algorithm);
+    let mut fitting = algorithms
+        .iter()
+        .filter(|it| *it.signature_alg_id() == certificate.signature_algorithm);
     let signed = certificate.signed().unwrap_or_default();
     match fitting.any(|&algorithm| has_signed(issuer, algorithm, signed, &certificate.signature)) {
         true => Ok(()),
-        false => Err(format!("the signature on the CA {} is not that of {}", certificate.name(), issuer.name())),
+        false => Err(format!(
+            "the signature on the CA {} is not that of {}",
+            certificate.name(),
+            issuer.name()
+        )),
     }
 }
 
@@ -136,7 +186,9 @@ pub fn has_signed(
     signature: &[u8],
 ) -> bool {
     *algorithm.public_key_alg_id() == signer.key_algorithm
-        && algorithm.verify_signature(&signer.key, message, signature).is_ok()
+        && algorithm
+            .verify_signature(&signer.key, message, signature)
+            .is_ok()
 }
 
 pub fn key_info(certificate: &Certificate) -> SubjectPublicKeyInfoDer<'static> {
@@ -163,7 +215,10 @@ pub fn load_key(
 
 /// Return an elliptic curve key together with the certificate's public key (RFC 5915). Java leaves the
 /// public key out, but ring needs it, and checks that it fits.
-fn with_public_key(key: &PrivateKeyDer, certificate: &Certificate) -> Option<PrivateKeyDer<'static>> {
+fn with_public_key(
+    key: &PrivateKeyDer,
+    certificate: &Certificate,
+) -> Option<PrivateKeyDer<'static>> {
     let inner = match key {
         PrivateKeyDer::Pkcs8(_) => sequence(key.secret_der())?.get(2)?.value(),
         _ => key.secret_der(),
@@ -174,11 +229,21 @@ fn with_public_key(key: &PrivateKeyDer, certificate: &Certificate) -> Option<Pri
     let fields = [
         encode(Tag::Integer, &[1]),
         encode(Tag::OctetString, &[&padding, scalar].concat()),
-        encode(Tag::ContextSpecific { constructed: true, number: TagNumber(1) }, &public),
+        encode(
+            Tag::ContextSpecific {
+                constructed: true,
+                number: TagNumber(1),
+            },
+            &public,
+        ),
     ];
-    Some(PrivateKeyDer::Sec1(encode(Tag::Sequence, &fields.concat()).into()))
+    Some(PrivateKeyDer::Sec1(
+        encode(Tag::Sequence, &fields.concat()).into(),
+    ))
 }
 
 fn encode(tag: Tag, content: &[u8]) -> Vec<u8> {
-    AnyRef::new(tag, content).and_then(|element| element.to_der()).unwrap_or_default()
+    AnyRef::new(tag, content)
+        .and_then(|element| element.to_der())
+        .unwrap_or_default()
 }

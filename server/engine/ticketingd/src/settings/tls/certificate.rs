@@ -65,16 +65,30 @@ impl Name {
         for (set, kind, value) in attributes(name.value()) {
             let (tag, text) = match value.tag() {
                 Tag::PrintableString | Tag::Utf8String | Tag::Ia5String | Tag::TeletexString => {
-                    let words = value.value().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-                    (Tag::Utf8String, Vec::from_iter(words).join(&b' ').to_ascii_lowercase())
+                    let words = value
+                        .value()
+                        .split(u8::is_ascii_whitespace)
+                        .filter(|word| !word.is_empty());
+                    (
+                        Tag::Utf8String,
+                        Vec::from_iter(words).join(&b' ').to_ascii_lowercase(),
+                    )
                 }
                 tag => (tag, value.value().into()),
             };
-            for part in [&set.to_be_bytes(), kind.value(), &tag.number().value().to_be_bytes(), &text] {
+            for part in [
+                &set.to_be_bytes(),
+                kind.value(),
+                &tag.number().value().to_be_bytes(),
+                &text,
+            ] {
                 folded.extend(part.len().to_be_bytes().iter().chain(part));
             }
         }
-        Name { der: name.value().into(), folded }
+        Name {
+            der: name.value().into(),
+            folded,
+        }
     }
 
     /// Compare like OpenSSL, which ignores the type of a string, its case and extra spaces.
@@ -85,12 +99,19 @@ impl Name {
 
 /// Return the attributes of a name: the position of each one's set, its type and its value.
 fn attributes(name: &[u8]) -> impl Iterator<Item = (usize, AnyRef<'_>, AnyRef<'_>)> {
-    elements(name).into_iter().flatten().enumerate().flat_map(|(at, set)| {
-        elements(set.value()).into_iter().flatten().filter_map(move |pair| match elements(pair.value())?[..] {
-            [kind, value] => Some((at, kind, value)),
-            _ => None,
+    elements(name)
+        .into_iter()
+        .flatten()
+        .enumerate()
+        .flat_map(|(at, set)| {
+            elements(set.value())
+                .into_iter()
+                .flatten()
+                .filter_map(move |pair| match elements(pair.value())?[..] {
+                    [kind, value] => Some((at, kind, value)),
+                    _ => None,
+                })
         })
-    })
 }
 
 /// A certificate. A field of bytes holds the content of its DER element, without the tag and length.
@@ -117,14 +138,22 @@ pub struct Certificate {
 
 impl Certificate {
     pub fn parse(der: &[u8]) -> Option<Self> {
-        let [signed, algorithm, signature] = sequence(der)?[..] else { return None };
-        let fields = elements(signed.value())?;
-        let version = tagged(&fields, 0);
-        let [serial, _, issuer, validity, subject, key_info, ..] = *fields.get(version.iter().count()..)? else {
+        let [signed, algorithm, signature] = sequence(der)?[..] else {
             return None;
         };
-        let [not_before, not_after] = elements(validity.value())?[..] else { return None };
-        let [key_algorithm, key] = elements(key_info.value())?[..] else { return None };
+        let fields = elements(signed.value())?;
+        let version = tagged(&fields, 0);
+        let [serial, _, issuer, validity, subject, key_info, ..] =
+            *fields.get(version.iter().count()..)?
+        else {
+            return None;
+        };
+        let [not_before, not_after] = elements(validity.value())?[..] else {
+            return None;
+        };
+        let [key_algorithm, key] = elements(key_info.value())?[..] else {
+            return None;
+        };
         let extensions = tagged(&fields, 3).map_or(Some(Vec::new()), sequence)?;
         Some(Certificate {
             der: der.to_vec().into(),
@@ -139,7 +168,10 @@ impl Certificate {
             key: key.value().get(1..)?.into(),
             signature_algorithm: algorithm.value().into(),
             signature: signature.value().get(1..)?.into(),
-            extensions: extensions.into_iter().map(extension).collect::<Option<_>>()?,
+            extensions: extensions
+                .into_iter()
+                .map(extension)
+                .collect::<Option<_>>()?,
             trust: [None; 2],
         })
     }
@@ -148,17 +180,35 @@ impl Certificate {
     /// the rejected ones.
     pub fn parse_trusted(der: &[u8]) -> Option<Self> {
         let (_, rest) = AnyRef::from_der_partial(der).ok()?;
-        let settings = if rest.is_empty() { Vec::new() } else { sequence(rest)? };
+        let settings = if rest.is_empty() {
+            Vec::new()
+        } else {
+            sequence(rest)?
+        };
         let is_trusted = |wanted| {
-            let has = |list| Some(elements(list)?.into_iter().any(|it| [wanted, ANY_PURPOSE].contains(&&*oid(it))));
-            Some(match (settings.iter().find(|it| it.tag() == Tag::Sequence), tagged(&settings, 0)) {
-                (_, Some(rejected)) if has(rejected)? => Some(false),
-                (Some(accepted), _) => Some(has(accepted.value())?),
-                (None, _) => None,
-            })
+            let has = |list| {
+                Some(
+                    elements(list)?
+                        .into_iter()
+                        .any(|it| [wanted, ANY_PURPOSE].contains(&&*oid(it))),
+                )
+            };
+            Some(
+                match (
+                    settings.iter().find(|it| it.tag() == Tag::Sequence),
+                    tagged(&settings, 0),
+                ) {
+                    (_, Some(rejected)) if has(rejected)? => Some(false),
+                    (Some(accepted), _) => Some(has(accepted.value())?),
+                    (None, _) => None,
+                },
+            )
         };
         let trust = [is_trusted(CLIENT_AUTH)?, is_trusted(SERVER_AUTH)?];
-        Some(Certificate { trust, ..Self::parse(&der[..der.len() - rest.len()])? })
+        Some(Certificate {
+            trust,
+            ..Self::parse(&der[..der.len() - rest.len()])?
+        })
     }
 
     /// Return whether OpenSSL's trust settings accept or reject it for a role, if they say either.
@@ -175,7 +225,10 @@ impl Certificate {
 
     /// Return the content of an extension, which is empty if the extension is malformed.
     pub fn extension(&self, id: &str) -> Option<&[u8]> {
-        let found = self.extensions.iter().find(|extension| extension.id == id)?;
+        let found = self
+            .extensions
+            .iter()
+            .find(|extension| extension.id == id)?;
         Some(AnyRef::from_der(&found.value).map_or(&[], AnyRef::value))
     }
 
@@ -186,14 +239,20 @@ impl Certificate {
 
     /// Return whether an extension has one of these bits in its first byte, if the extension is present.
     pub fn has_bit(&self, id: &str, bits: u8) -> Option<bool> {
-        Some(self.extension(id)?.get(1).is_some_and(|byte| byte & bits != 0))
+        Some(
+            self.extension(id)?
+                .get(1)
+                .is_some_and(|byte| byte & bits != 0),
+        )
     }
 
     /// Return the values of an attribute of the subject.
     pub fn attributes(&self, id: &str) -> Vec<String> {
         let found = attributes(&self.subject.der).filter(|&(_, kind, _)| oid(kind) == id);
         // Without its zeros, a name in UTF-16 is readable too.
-        found.map(|(.., value)| String::from_utf8_lossy(value.value()).replace('\0', "")).collect()
+        found
+            .map(|(.., value)| String::from_utf8_lossy(value.value()).replace('\0', ""))
+            .collect()
     }
 
     pub fn common_names(&self) -> Vec<String> {
@@ -202,9 +261,15 @@ impl Certificate {
 
     /// Return what messages call the certificate.
     pub fn name(&self) -> String {
-        let quoted =
-            |name: String| format!("'{}'", String::from_iter(name.chars().take(64).flat_map(char::escape_debug)));
-        self.common_names().pop().map_or("without a common name".into(), quoted)
+        let quoted = |name: String| {
+            format!(
+                "'{}'",
+                String::from_iter(name.chars().take(64).flat_map(char::escape_debug))
+            )
+        };
+        self.common_names()
+            .pop()
+            .map_or("without a common name".into(), quoted)
     }
 
     /// Return whether this certificate names `issuer` as its issuer. The signature is not checked.
@@ -213,7 +278,9 @@ impl Certificate {
             return false;
         }
         let wanted = self.list(AUTHORITY_KEY_ID).unwrap_or_default();
-        tagged(&wanted, 0).zip(issuer.extension(SUBJECT_KEY_ID)).is_none_or(|(wanted, id)| wanted == id)
+        tagged(&wanted, 0)
+            .zip(issuer.extension(SUBJECT_KEY_ID))
+            .is_none_or(|(wanted, id)| wanted == id)
             && tagged(&wanted, 2).is_none_or(|serial| serial == issuer.serial)
     }
 
@@ -222,7 +289,8 @@ impl Certificate {
     pub fn is_self_signed(&self) -> bool {
         // The identifiers of a family of algorithms, such as RSA or ECDSA, share their first arcs.
         let family = |algorithm: &[u8]| Vec::from_iter(algorithm.iter().skip(2).take(5).copied());
-        self.names_as_issuer(self) && family(&self.signature_algorithm) == family(&self.key_algorithm)
+        self.names_as_issuer(self)
+            && family(&self.signature_algorithm) == family(&self.key_algorithm)
     }
 }
 
@@ -239,23 +307,38 @@ pub fn elements(mut der: &[u8]) -> Option<Vec<AnyRef<'_>>> {
 
 /// Return the elements of an encoded sequence.
 pub fn sequence(der: &[u8]) -> Option<Vec<AnyRef<'_>>> {
-    elements(AnyRef::from_der(der).ok().filter(|it| it.tag() == Tag::Sequence)?.value())
+    elements(
+        AnyRef::from_der(der)
+            .ok()
+            .filter(|it| it.tag() == Tag::Sequence)?
+            .value(),
+    )
 }
 
 /// Return the content of the first element with this context-specific tag.
 pub fn tagged<'a>(elements: &[AnyRef<'a>], number: u32) -> Option<&'a [u8]> {
-    let found = elements.iter().find(|it| it.tag().is_context_specific() && it.tag().number() == TagNumber(number));
+    let found = elements
+        .iter()
+        .find(|it| it.tag().is_context_specific() && it.tag().number() == TagNumber(number));
     found.map(|element| element.value())
 }
 
 /// Return an object identifier in dotted form.
 pub fn oid(element: AnyRef) -> String {
-    element.decode_as::<ObjectIdentifier>().map_or("(unreadable)".into(), |id| id.to_string())
+    element
+        .decode_as::<ObjectIdentifier>()
+        .map_or("(unreadable)".into(), |id| id.to_string())
 }
 
 fn extension(element: AnyRef) -> Option<Extension> {
-    let [id, ref flag @ .., value] = elements(element.value())?[..] else { return None };
-    Some(Extension { id: oid(id), is_critical: flag.iter().any(|it| it.value() != [0]), value: value.value().into() })
+    let [id, ref flag @ .., value] = elements(element.value())?[..] else {
+        return None;
+    };
+    Some(Extension {
+        id: oid(id),
+        is_critical: flag.iter().any(|it| it.value() != [0]),
+        value: value.value().into(),
+    })
 }
 
 /// Return a time as Unix time, or 0 if it is before 1970.

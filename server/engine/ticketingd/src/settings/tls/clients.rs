@@ -11,12 +11,15 @@ use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{verify_tls13_signature_with_raw_key, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
 use super::algorithms::{self, Key};
 use super::certificate::{
-    Certificate, Role, INHIBIT_ANY_POLICY, NAME_CONSTRAINTS, POLICIES, POLICY_CONSTRAINTS, POLICY_MAPPINGS,
+    Certificate, Role, INHIBIT_ANY_POLICY, NAME_CONSTRAINTS, POLICIES, POLICY_CONSTRAINTS,
+    POLICY_MAPPINGS,
 };
 use super::rules;
 
@@ -68,14 +71,26 @@ impl Clients {
         Clients::in_role(trusted, algorithms, Role::Client)
     }
 
-    pub(super) fn in_role(trusted: Vec<Certificate>, algorithms: WebPkiSupportedAlgorithms, role: Role) -> Self {
+    pub(super) fn in_role(
+        trusted: Vec<Certificate>,
+        algorithms: WebPkiSupportedAlgorithms,
+        role: Role,
+    ) -> Self {
         let issuers_of = |ca: &Certificate| {
-            let named = trusted.iter().enumerate().filter(|(_, it)| !is_root(ca, role) && ca.names_as_issuer(it));
-            named.map(|(at, issuer)| algorithms::check_link(algorithms.all, ca, issuer).map(|()| at)).collect()
+            let named = trusted
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| !is_root(ca, role) && ca.names_as_issuer(it));
+            named
+                .map(|(at, issuer)| algorithms::check_link(algorithms.all, ca, issuer).map(|()| at))
+                .collect()
         };
         Clients {
             issuers: trusted.iter().map(issuers_of).collect(),
-            hints: trusted.iter().map(|ca| DistinguishedName::in_sequence(&ca.subject.der)).collect(),
+            hints: trusted
+                .iter()
+                .map(|ca| DistinguishedName::in_sequence(&ca.subject.der))
+                .collect(),
             trusted,
             algorithms,
             role,
@@ -90,12 +105,25 @@ impl Clients {
         }
     }
 
-    pub(super) fn verify(&self, client: &Certificate, sent: &[CertificateDer], now: UnixTime) -> Result<(), Error> {
+    pub(super) fn verify(
+        &self,
+        client: &Certificate,
+        sent: &[CertificateDer],
+        now: UnixTime,
+    ) -> Result<(), Error> {
         let time = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
         if now.as_secs() < client.not_before {
-            return Err(CertificateError::NotValidYetContext { time: now, not_before: time(client.not_before) }.into());
+            return Err(CertificateError::NotValidYetContext {
+                time: now,
+                not_before: time(client.not_before),
+            }
+            .into());
         } else if now.as_secs() > client.not_after {
-            return Err(CertificateError::ExpiredContext { time: now, not_after: time(client.not_after) }.into());
+            return Err(CertificateError::ExpiredContext {
+                time: now,
+                not_after: time(client.not_after),
+            }
+            .into());
         }
         let (name, key) = (client.name(), Key::of(client));
         if !key.can_verify() {
@@ -105,7 +133,9 @@ impl Clients {
             let listed = self.trusted.iter().find(|it| it.der == client.der).ok_or_else(|| {
                 format!("the certificate {name} is self-signed or has its CA's name, and is not in --tls-client-ca")
             });
-            return listed.and_then(|it| rules::check_own(it, self.role)).map_err(refusal);
+            return listed
+                .and_then(|it| rules::check_own(it, self.role))
+                .map_err(refusal);
         }
         rules::check_own(client, self.role).map_err(refusal)?;
         if !self.needs_root && self.trusted.iter().any(|it| it.der == client.der) {
@@ -115,7 +145,13 @@ impl Clients {
         let diagnose = |error| self.diagnose(error, client, &parsed);
         let leaf = EndEntityCert::try_from(&client.der).map_err(diagnose)?;
         let (positions, anchors) = self.anchors(client, &parsed);
-        let attempt = Attempt { client, leaf: &leaf, anchors: &anchors, positions: &positions, now };
+        let attempt = Attempt {
+            client,
+            leaf: &leaf,
+            anchors: &anchors,
+            positions: &positions,
+            now,
+        };
         let first_reason = OnceCell::new();
         // After an error, webpki goes on to the next path, such as that to a renewed CA.
         let check = |path: &VerifiedPath| {
@@ -124,18 +160,33 @@ impl Clients {
                 webpki::Error::UnknownIssuer
             })
         };
-        match leaf.verify_for_usage(self.algorithms.all, &anchors, sent, now, self.usage(), None, Some(&check)) {
+        match leaf.verify_for_usage(
+            self.algorithms.all,
+            &anchors,
+            sent,
+            now,
+            self.usage(),
+            None,
+            Some(&check),
+        ) {
             Ok(_) => Ok(()),
-            Err(error) => Err(first_reason.into_inner().map_or_else(|| diagnose(error), refusal)),
+            Err(error) => Err(first_reason
+                .into_inner()
+                .map_or_else(|| diagnose(error), refusal)),
         }
     }
 
     /// Return the position and an anchor of each CA that a client's certificates name as their issuer. An
     /// anchor has the name in the client's encoding, which may differ from that of a renewed CA.
-    fn anchors<'a>(&'a self, client: &'a Certificate, sent: &'a [Certificate]) -> (Vec<usize>, Vec<TrustAnchor<'a>>) {
+    fn anchors<'a>(
+        &'a self,
+        client: &'a Certificate,
+        sent: &'a [Certificate],
+    ) -> (Vec<usize>, Vec<TrustAnchor<'a>>) {
         let mut named = BTreeSet::new();
         for issuer in [client].into_iter().chain(sent).map(|it| &it.issuer) {
-            let positions = (0..self.trusted.len()).filter(|&at| issuer.matches(&self.trusted[at].subject));
+            let positions =
+                (0..self.trusted.len()).filter(|&at| issuer.matches(&self.trusted[at].subject));
             named.extend(positions.map(|at| (at, &issuer.der[..])));
         }
         let anchor = |at: usize, name: &'a [u8]| TrustAnchor {
@@ -143,21 +194,39 @@ impl Clients {
             subject_public_key_info: self.trusted[at].key_info[..].into(),
             name_constraints: self.trusted[at].extension(NAME_CONSTRAINTS).map(Into::into),
         };
-        named.into_iter().map(|(at, name)| (at, anchor(at, name))).unzip()
+        named
+            .into_iter()
+            .map(|(at, name)| (at, anchor(at, name)))
+            .unzip()
     }
 
     /// Check a path whose signatures webpki has verified.
     fn check_path(&self, attempt: &Attempt, path: &VerifiedPath) -> Result<(), String> {
-        let found = attempt.anchors.iter().position(|it| std::ptr::eq(it, path.anchor()));
+        let found = attempt
+            .anchors
+            .iter()
+            .position(|it| std::ptr::eq(it, path.anchor()));
         let at = attempt.positions[found.ok_or("the CA is unknown")?];
-        let sent = path.intermediate_certificates().map(|it| Certificate::parse(&it.der()));
-        let sent: Vec<_> = sent.collect::<Option<_>>().ok_or("an intermediate certificate is malformed")?;
+        let sent = path
+            .intermediate_certificates()
+            .map(|it| Certificate::parse(&it.der()));
+        let sent: Vec<_> = sent
+            .collect::<Option<_>>()
+            .ok_or("an intermediate certificate is malformed")?;
         let mut chain = vec![attempt.client];
         for ca in &sent {
             // OpenSSL takes an issuer from the file if it can, whatever the client sends.
             let is_twin = |it: &&Certificate| it.key == ca.key && it.subject.der == ca.subject.der;
-            if self.trusted.iter().filter(is_twin).any(|it| chain[chain.len() - 1].names_as_issuer(it)) {
-                return Err(format!("the CA {} in --tls-client-ca can't be used", ca.name()));
+            if self
+                .trusted
+                .iter()
+                .filter(is_twin)
+                .any(|it| chain[chain.len() - 1].names_as_issuer(it))
+            {
+                return Err(format!(
+                    "the CA {} in --tls-client-ca can't be used",
+                    ca.name()
+                ));
             }
             check_issuer(&chain, ca, self.role, false, attempt.now)?;
             chain.push(ca);
@@ -165,10 +234,27 @@ impl Clients {
         let ders = Vec::from_iter(sent.iter().map(|it| it.der.clone()));
         let check_names = |ca: &Certificate| {
             let name_constraints = ca.extension(NAME_CONSTRAINTS).map(Into::into);
-            let (anchors, usage) = ([TrustAnchor { name_constraints, ..path.anchor().clone() }], self.usage());
-            match attempt.leaf.verify_for_usage(self.algorithms.all, &anchors, &ders, attempt.now, usage, None, None) {
+            let (anchors, usage) = (
+                [TrustAnchor {
+                    name_constraints,
+                    ..path.anchor().clone()
+                }],
+                self.usage(),
+            );
+            match attempt.leaf.verify_for_usage(
+                self.algorithms.all,
+                &anchors,
+                &ders,
+                attempt.now,
+                usage,
+                None,
+                None,
+            ) {
                 Ok(_) => Ok(()),
-                Err(_) => Err(format!("the name constraints of the CA {} are not met", ca.name())),
+                Err(_) => Err(format!(
+                    "the name constraints of the CA {} are not met",
+                    ca.name()
+                )),
             }
         };
         self.climb(&chain, at, attempt.now, &check_names)
@@ -191,17 +277,24 @@ impl Clients {
         let mut first_reason = None;
         // CAs may have signed each other.
         let is_new = |at: usize| chain.iter().all(|it| it.der != self.trusted[at].der);
-        for issuer in self.issuers[at].iter().filter(|it| it.as_ref().map_or(true, |&at| is_new(at))) {
+        for issuer in self.issuers[at]
+            .iter()
+            .filter(|it| it.as_ref().map_or(true, |&at| is_new(at)))
+        {
             let outcome = issuer.clone().and_then(|at| {
                 self.climb(&chain, at, now, check_names)?;
-                self.trusted[at].extension(NAME_CONSTRAINTS).map_or(Ok(()), |_| check_names(&self.trusted[at]))
+                self.trusted[at]
+                    .extension(NAME_CONSTRAINTS)
+                    .map_or(Ok(()), |_| check_names(&self.trusted[at]))
             });
             match outcome {
                 Ok(()) => return Ok(()),
                 Err(why) => _ = first_reason.get_or_insert(why),
             }
         }
-        Err(first_reason.unwrap_or_else(|| format!("--tls-client-ca lacks the root above the CA {}", ca.name())))
+        Err(first_reason.unwrap_or_else(|| {
+            format!("--tls-client-ca lacks the root above the CA {}", ca.name())
+        }))
     }
 
     /// Return the cause of an error of webpki, which often reports only its consequence.
@@ -243,7 +336,11 @@ impl Clients {
         let mut certificate = client;
         for depth in 0..DEPTH_MAX {
             let is_known = |id: &str| rules::KNOWN_TO_WEBPKI.contains(&id);
-            let feature = match certificate.extensions.iter().find(|it| it.is_critical && !is_known(&it.id)) {
+            let feature = match certificate
+                .extensions
+                .iter()
+                .find(|it| it.is_critical && !is_known(&it.id))
+            {
                 Some(extension) => Some(match extension.id.as_str() {
                     POLICIES => "critical certificate policies".into(),
                     POLICY_MAPPINGS => "critical policyMappings".into(),
@@ -251,15 +348,31 @@ impl Clients {
                     INHIBIT_ANY_POLICY => "a critical inhibitAnyPolicy".into(),
                     id => format!("the critical extension {id}"),
                 }),
-                None => (!certificate.is_version_3).then(|| "X.509 version 1 (no extensions)".into()),
+                None => {
+                    (!certificate.is_version_3).then(|| "X.509 version 1 (no extensions)".into())
+                }
             };
             if let Some(feature) = feature {
                 let works_in_file = depth > 0
-                    && rules::check_authority(certificate, self.role, false, 0, certificate.not_after).is_ok();
-                let (name, advice) = (certificate.name(), if works_in_file { ADD_TO_FILE } else { "" });
+                    && rules::check_authority(
+                        certificate,
+                        self.role,
+                        false,
+                        0,
+                        certificate.not_after,
+                    )
+                    .is_ok();
+                let (name, advice) = (
+                    certificate.name(),
+                    if works_in_file { ADD_TO_FILE } else { "" },
+                );
                 return Some(format!("the certificate {name} has {feature}, which ticketingd doesn't support{advice}"));
             }
-            if let Some(issuer) = self.trusted.iter().find(|it| certificate.names_as_issuer(it)) {
+            if let Some(issuer) = self
+                .trusted
+                .iter()
+                .find(|it| certificate.names_as_issuer(it))
+            {
                 return algorithms::obstacle(self.algorithms.all, certificate, issuer);
             }
             let issuer = sent.iter().find(|it| certificate.names_as_issuer(it))?;
@@ -278,7 +391,9 @@ fn is_root(ca: &Certificate, role: Role) -> bool {
 
 /// Return why webpki misses a certificate's issuer among those that the client sent, if that is so.
 fn other_encoding(certificate: &Certificate, sent: &[Certificate]) -> Option<String> {
-    let issuer = sent.iter().find(|it| it.subject.matches(&certificate.issuer))?;
+    let issuer = sent
+        .iter()
+        .find(|it| it.subject.matches(&certificate.issuer))?;
     (issuer.subject.der != certificate.issuer.der && !issuer.is_self_signed()).then(|| {
         format!(
             "the certificate {} encodes the name of the CA {} in another way than the CA itself, which ticketingd \
@@ -299,9 +414,16 @@ fn check_issuer(
 ) -> Result<(), String> {
     let last = chain[chain.len() - 1];
     if !last.names_as_issuer(ca) {
-        return Err(format!("the authority key identifier of {} doesn't match the CA {}", last.name(), ca.name()));
+        return Err(format!(
+            "the authority key identifier of {} doesn't match the CA {}",
+            last.name(),
+            ca.name()
+        ));
     }
-    let below = chain[1..].iter().filter(|it| !it.subject.matches(&it.issuer)).count();
+    let below = chain[1..]
+        .iter()
+        .filter(|it| !it.subject.matches(&it.issuer))
+        .count();
     rules::check_authority(ca, role, is_root, below, now.as_secs())?;
     rules::check_subject(chain[0], ca)
 }
@@ -323,7 +445,8 @@ impl ClientCertVerifier for Clients {
         sent: &[CertificateDer],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(&parse(client)?, sent, now).map(|()| ClientCertVerified::assertion())
+        self.verify(&parse(client)?, sent, now)
+            .map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -333,8 +456,15 @@ impl ClientCertVerifier for Clients {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let client = parse(client)?;
-        let mut fitting = self.algorithms.mapping.iter().filter(|it| it.0 == signed.scheme).flat_map(|it| it.1);
-        match fitting.any(|&algorithm| algorithms::has_signed(&client, algorithm, message, signed.signature())) {
+        let mut fitting = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|it| it.0 == signed.scheme)
+            .flat_map(|it| it.1);
+        match fitting.any(|&algorithm| {
+            algorithms::has_signed(&client, algorithm, message, signed.signature())
+        }) {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
         }
@@ -346,13 +476,21 @@ impl ClientCertVerifier for Clients {
         client: &CertificateDer,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature_with_raw_key(message, &algorithms::key_info(&parse(client)?), signed, &self.algorithms)
+        verify_tls13_signature_with_raw_key(
+            message,
+            &algorithms::key_info(&parse(client)?),
+            signed,
+            &self.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         // Without the last two, a client with such a key would send no certificate, and the log could
         // not name the cause.
-        let unsupported = vec![SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448];
+        let unsupported = vec![
+            SignatureScheme::ECDSA_NISTP521_SHA512,
+            SignatureScheme::ED448,
+        ];
         [self.algorithms.supported_schemes(), unsupported].concat()
     }
 }
@@ -366,17 +504,25 @@ mod tests {
 
     #[test]
     fn the_validity_of_a_ca_is_judged_at_each_handshake() {
-        let mut trusted = pem::certificates(include_bytes!("../../../tests/ca_and_client.pem")).unwrap();
+        let mut trusted =
+            pem::certificates(include_bytes!("../../../tests/ca_and_client.pem")).unwrap();
         let client = trusted.pop().unwrap();
         let (first, last) = (trusted[0].not_before, trusted[0].not_after);
         assert_eq!(last - first, 10 * 86_400);
         #[allow(deprecated)]
-        let clients = Clients::new(trusted, rustls::crypto::ring::default_provider().signature_verification_algorithms);
+        let clients = Clients::new(
+            trusted,
+            rustls::crypto::ring::default_provider().signature_verification_algorithms,
+        );
         let at = |seconds| {
             let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-            clients.verify_client_cert(&client.der, &[], now).map_err(|error| explain(&error))
+            clients
+                .verify_client_cert(&client.der, &[], now)
+                .map_err(|error| explain(&error))
         };
-        assert!(at(first - 1).unwrap_err().contains("the CA 'ca' is not valid before"));
+        assert!(at(first - 1)
+            .unwrap_err()
+            .contains("the CA 'ca' is not valid before"));
         assert!(at(first).is_ok() && at(last).is_ok());
         assert!(at(last + 1).unwrap_err().contains("the CA 'ca' expired"));
     }

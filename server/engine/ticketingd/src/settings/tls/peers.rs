@@ -24,9 +24,15 @@ impl ServerCertVerifier for Dialed {
         let own = parse(own)?;
         self.0.verify(&own, sent, now)?;
         if !is_valid_for(&own, host) {
-            let kind = if matches!(host, ServerName::IpAddress(_)) { "IP address" } else { "host name" };
+            let kind = if matches!(host, ServerName::IpAddress(_)) {
+                "IP address"
+            } else {
+                "host name"
+            };
             let (name, host) = (own.name(), host.to_str());
-            return Err(refusal(format!("{kind} mismatch, the certificate {name} is not valid for '{host}'")));
+            return Err(refusal(format!(
+                "{kind} mismatch, the certificate {name} is not valid for '{host}'"
+            )));
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -60,11 +66,20 @@ fn is_valid_for(certificate: &Certificate, host: &ServerName) -> bool {
     let all = certificate.list(ALTERNATIVE_NAMES).unwrap_or_default();
     let names = |kind| Vec::from_iter(all.iter().filter_map(|it| tagged(&[*it], kind)));
     match host {
-        ServerName::IpAddress(IpAddr::V4(address)) => names(IP_ADDRESS).contains(&&address.as_ref()[..]),
-        ServerName::IpAddress(IpAddr::V6(address)) => names(IP_ADDRESS).contains(&&address.as_ref()[..]),
+        ServerName::IpAddress(IpAddr::V4(address)) => {
+            names(IP_ADDRESS).contains(&&address.as_ref()[..])
+        }
+        ServerName::IpAddress(IpAddr::V6(address)) => {
+            names(IP_ADDRESS).contains(&&address.as_ref()[..])
+        }
         ServerName::DnsName(host) => match &names(DNS_NAME)[..] {
-            [] => certificate.common_names().iter().any(|name| covers(name, host.as_ref())),
-            names => names.iter().any(|name| covers(&String::from_utf8_lossy(name), host.as_ref())),
+            [] => certificate
+                .common_names()
+                .iter()
+                .any(|name| covers(name, host.as_ref())),
+            names => names
+                .iter()
+                .any(|name| covers(&String::from_utf8_lossy(name), host.as_ref())),
         },
         _ => false,
     }
@@ -114,7 +129,17 @@ mod tests {
     fn a_wildcard_stands_for_one_label() {
         let covered = |host| super::covers("*.Locks.example", host);
         assert!(covered("n0.locks.example"));
-        assert!(!["locks.example", "a.n0.locks.example", "n_0.locks.example", "n0.example"].into_iter().any(covered));
-        assert!(!super::covers("*.example", "n0.example") && !super::covers("n*.a.example", "n0.a.example"));
+        assert!(![
+            "locks.example",
+            "a.n0.locks.example",
+            "n_0.locks.example",
+            "n0.example"
+        ]
+        .into_iter()
+        .any(covered));
+        assert!(
+            !super::covers("*.example", "n0.example")
+                && !super::covers("n*.a.example", "n0.a.example")
+        );
     }
 }

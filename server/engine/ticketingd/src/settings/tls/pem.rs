@@ -18,7 +18,10 @@ struct Block {
 impl Block {
     fn decode<T: PemObject>(&self, label: &str) -> Option<T> {
         let body: String = self.body.split_ascii_whitespace().collect();
-        T::from_pem_slice(format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n").as_bytes()).ok()
+        T::from_pem_slice(
+            format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n").as_bytes(),
+        )
+        .ok()
     }
 }
 
@@ -37,7 +40,9 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
             }
             _ => continue,
         };
-        let certificate = block.decode::<CertificateDer>("CERTIFICATE").and_then(|der| parse(&der));
+        let certificate = block
+            .decode::<CertificateDer>("CERTIFICATE")
+            .and_then(|der| parse(&der));
         found.push(certificate.ok_or_else(|| format!("line {line}: the certificate is damaged"))?);
     }
     if found.is_empty() {
@@ -48,36 +53,50 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
 
 /// Return a file's first private key.
 pub fn key(content: &[u8]) -> Parsed<PrivateKeyDer<'static>> {
-    let block = blocks(content)?.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
+    let block = blocks(content)?
+        .into_iter()
+        .find(|block| block.label.ends_with("PRIVATE KEY"));
     let block = block.ok_or_else(|| instead_of("private key", content))?;
     if block.label.starts_with("ENCRYPTED") || block.body.contains(",ENCRYPTED") {
         return Err("is encrypted".into());
     }
     let Block { line, label, .. } = &block;
-    block.decode(label).ok_or_else(|| format!("line {line}: the {label} is damaged, or not PKCS #8, PKCS #1 or SEC 1"))
+    block.decode(label).ok_or_else(|| {
+        format!("line {line}: the {label} is damaged, or not PKCS #8, PKCS #1 or SEC 1")
+    })
 }
 
 /// Say what a file is that lacks a certificate or a private key.
 fn instead_of(wanted: &str, content: &[u8]) -> String {
     let key = ("a private key in DER format", "pkey -inform DER");
-    let (kind, command) = match inside_sequence(content).map(|outer| (outer, inside_sequence(outer))) {
-        Some(([2, 1, 3, ..], _)) if wanted == "certificate" => ("a PKCS #12 (PFX) file", "pkcs12 -nokeys"),
-        Some(([2, 1, 3, ..], _)) => ("a PKCS #12 (PFX) file", "pkcs12 -nocerts -nodes"),
-        Some(([2, 1, 0 | 1, ..], _) | (_, Some([6, ..]))) => key,
-        Some((_, Some([0xA0 | 2, ..]))) => ("a certificate in DER format", "x509 -inform DER"),
-        Some(([6, 9, ..], _)) => ("a PKCS #7 file in DER format", "pkcs7 -inform DER -print_certs"),
-        _ => {
-            let first = blocks(content).into_iter().flatten().next();
-            let only = first.map_or(String::new(), |block| format!(", only a {} block", block.label));
-            return format!("contains no {wanted}{only}");
-        }
-    };
+    let (kind, command) =
+        match inside_sequence(content).map(|outer| (outer, inside_sequence(outer))) {
+            Some(([2, 1, 3, ..], _)) if wanted == "certificate" => {
+                ("a PKCS #12 (PFX) file", "pkcs12 -nokeys")
+            }
+            Some(([2, 1, 3, ..], _)) => ("a PKCS #12 (PFX) file", "pkcs12 -nocerts -nodes"),
+            Some(([2, 1, 0 | 1, ..], _) | (_, Some([6, ..]))) => key,
+            Some((_, Some([0xA0 | 2, ..]))) => ("a certificate in DER format", "x509 -inform DER"),
+            Some(([6, 9, ..], _)) => (
+                "a PKCS #7 file in DER format",
+                "pkcs7 -inform DER -print_certs",
+            ),
+            _ => {
+                let first = blocks(content).into_iter().flatten().next();
+                let only = first.map_or(String::new(), |block| {
+                    format!(", only a {} block", block.label)
+                });
+                return format!("contains no {wanted}{only}");
+            }
+        };
     format!("is {kind}, not PEM; convert it with: openssl {command} -in FILE -out NEW.pem")
 }
 
 /// Return what follows the header of an ASN.1 sequence. Windows and Java may leave the length open.
 fn inside_sequence(content: &[u8]) -> Option<&[u8]> {
-    let [0x30, length @ ..=0x83, rest @ ..] = content else { return None };
+    let [0x30, length @ ..=0x83, rest @ ..] = content else {
+        return None;
+    };
     rest.get(length.saturating_sub(0x80).into()..)
 }
 
@@ -87,8 +106,15 @@ pub fn has_revocation_list(content: &[u8]) -> bool {
 
 fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
     // The blocks are ASCII, to which UTF-16 only adds zeros and its mark. A bundle may mix the encodings.
-    let content = Vec::from_iter(content.iter().copied().filter(|byte| !matches!(byte, 0 | 0xFE | 0xFF)));
-    let text = String::from_utf8_lossy(&content).replace('\u{FEFF}', "").replace("\r\n", "\n");
+    let content = Vec::from_iter(
+        content
+            .iter()
+            .copied()
+            .filter(|byte| !matches!(byte, 0 | 0xFE | 0xFF)),
+    );
+    let text = String::from_utf8_lossy(&content)
+        .replace('\u{FEFF}', "")
+        .replace("\r\n", "\n");
     let unended = |block: Block| Err(format!("line {}: the block has no END line", block.line));
     let (mut found, mut open) = (Vec::new(), None::<Block>);
     for (line, mut rest) in (1..).zip(text.split(['\n', '\r'])) {
@@ -96,14 +122,27 @@ fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
             let before = before.trim_ascii();
             rest = after;
             match open.take() {
-                Some(block) if is_end && label == block.label => {
-                    found.push(Block { body: block.body + before, ..block })
-                }
+                Some(block) if is_end && label == block.label => found.push(Block {
+                    body: block.body + before,
+                    ..block
+                }),
                 Some(block) => return unended(block),
                 None if before.starts_with('#') => break,
-                None if is_end => return Err(format!("line {line}: the block that ends here has no BEGIN line")),
-                None if !before.is_empty() => return Err(format!("line {line}: there is text before -----BEGIN")),
-                None => open = Some(Block { line, label: label.into(), body: String::new() }),
+                None if is_end => {
+                    return Err(format!(
+                        "line {line}: the block that ends here has no BEGIN line"
+                    ))
+                }
+                None if !before.is_empty() => {
+                    return Err(format!("line {line}: there is text before -----BEGIN"))
+                }
+                None => {
+                    open = Some(Block {
+                        line,
+                        label: label.into(),
+                        body: String::new(),
+                    })
+                }
             }
         }
         if let Some(block) = &mut open {
@@ -119,7 +158,14 @@ fn marker(text: &str) -> Option<(&str, bool, &str, &str)> {
     text.match_indices('-').find_map(|(at, _)| {
         let (word, rest) = text[at..].strip_prefix(DASHES)?.split_once(' ')?;
         let (label, after) = rest.split_once(DASHES)?;
-        let is_label = label.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'.' | b'#'));
-        (matches!(word, "BEGIN" | "END") && is_label).then_some((&text[..at], word == "END", label, after))
+        let is_label = label
+            .bytes()
+            .all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'.' | b'#'));
+        (matches!(word, "BEGIN" | "END") && is_label).then_some((
+            &text[..at],
+            word == "END",
+            label,
+            after,
+        ))
     })
 }

@@ -18,37 +18,64 @@ const NETSCAPE_CA: u8 = 0x04;
 const EMAIL_ADDRESS: &str = "1.2.840.113549.1.9.1";
 
 /// The extensions that webpki allows to be critical.
-pub const KNOWN_TO_WEBPKI: [&str; 6] =
-    [KEY_USAGE, ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, NAME_CONSTRAINTS, CRL_POINTS, PURPOSES];
+pub const KNOWN_TO_WEBPKI: [&str; 6] = [
+    KEY_USAGE,
+    ALTERNATIVE_NAMES,
+    BASIC_CONSTRAINTS,
+    NAME_CONSTRAINTS,
+    CRL_POINTS,
+    PURPOSES,
+];
 /// The extensions that the reference also allows to be critical. It checks no policies.
-const KNOWN_TO_OPENSSL: [&str; 6] =
-    [POLICIES, POLICY_MAPPINGS, POLICY_CONSTRAINTS, INHIBIT_ANY_POLICY, "1.3.6.1.5.5.7.48.1.5", NETSCAPE_TYPE];
+const KNOWN_TO_OPENSSL: [&str; 6] = [
+    POLICIES,
+    POLICY_MAPPINGS,
+    POLICY_CONSTRAINTS,
+    INHIBIT_ANY_POLICY,
+    "1.3.6.1.5.5.7.48.1.5",
+    NETSCAPE_TYPE,
+];
 
 /// Check the other side's own certificate, except for its validity period.
 pub fn check_own(own: &Certificate, role: Role) -> Checked {
     let (usages, netscape_type) = match role {
         Role::Client => (DIGITAL_SIGNATURE | KEY_AGREEMENT, NETSCAPE_CLIENT),
-        Role::Server => (DIGITAL_SIGNATURE | KEY_AGREEMENT | KEY_ENCIPHERMENT, NETSCAPE_SERVER),
+        Role::Server => (
+            DIGITAL_SIGNATURE | KEY_AGREEMENT | KEY_ENCIPHERMENT,
+            NETSCAPE_SERVER,
+        ),
     };
     let problem = if own.has_bit(KEY_USAGE, usages) == Some(false) {
         Some("has a key usage without digitalSignature".into())
     } else if own.has_bit(NETSCAPE_TYPE, netscape_type) == Some(false) {
-        Some(format!("has a Netscape certificate type that excludes {}", role.plural()))
+        Some(format!(
+            "has a Netscape certificate type that excludes {}",
+            role.plural()
+        ))
     } else {
         common_problem(own, role)
     };
-    problem.map_or(Ok(()), |problem| Err(format!("the certificate {} {problem}", own.name())))
+    problem.map_or(Ok(()), |problem| {
+        Err(format!("the certificate {} {problem}", own.name()))
+    })
 }
 
 /// Check a CA that has `below` other CAs between itself and the client.
-pub fn check_authority(ca: &Certificate, role: Role, is_root: bool, below: usize, now: u64) -> Checked {
+pub fn check_authority(
+    ca: &Certificate,
+    role: Role,
+    is_root: bool,
+    below: usize,
+    now: u64,
+) -> Checked {
     let constraints = ca.list(BASIC_CONSTRAINTS);
     let field = |tag| constraints.iter().flatten().find(|it| it.tag() == tag);
     let is_ca = match constraints {
         Some(_) => field(Tag::Boolean).is_some_and(|flag| flag.value() != [0]),
         // Old roots have no basic constraints.
         None => {
-            let is_marked = ca.extension(KEY_USAGE).is_some() || ca.has_bit(NETSCAPE_TYPE, NETSCAPE_CA) == Some(true);
+            let is_marked = ca.extension(KEY_USAGE).is_some()
+                || ca.has_bit(NETSCAPE_TYPE, NETSCAPE_CA) == Some(true);
             is_root && (is_marked || !ca.is_version_3)
         }
     };
@@ -69,12 +96,20 @@ pub fn check_authority(ca: &Certificate, role: Role, is_root: bool, below: usize
     } else {
         return Ok(());
     };
-    Err(format!("the {} {} {problem}", if is_ca { "CA" } else { "signer" }, ca.name()))
+    Err(format!(
+        "the {} {} {problem}",
+        if is_ca { "CA" } else { "signer" },
+        ca.name()
+    ))
 }
 
 fn common_problem(certificate: &Certificate, role: Role) -> Option<String> {
     let is_known = |id: &str| KNOWN_TO_WEBPKI.contains(&id) || KNOWN_TO_OPENSSL.contains(&id);
-    if let Some(unknown) = certificate.extensions.iter().find(|it| it.is_critical && !is_known(&it.id)) {
+    if let Some(unknown) = certificate
+        .extensions
+        .iter()
+        .find(|it| it.is_critical && !is_known(&it.id))
+    {
         return Some(format!("has the unknown critical extension {}", unknown.id));
     }
     let (purpose, purpose_name) = role.purpose();
@@ -89,18 +124,38 @@ fn common_problem(certificate: &Certificate, role: Role) -> Option<String> {
 
 /// Check the client's subject against a CA's name constraints. webpki checks only alternative names.
 pub fn check_subject(client: &Certificate, ca: &Certificate) -> Checked {
-    let Some(constraints) = ca.list(NAME_CONSTRAINTS) else { return Ok(()) };
-    let has_dns_name = tagged(&client.list(ALTERNATIVE_NAMES).unwrap_or_default(), DNS_NAME).is_some();
-    let hosts = client.common_names().into_iter().filter(|name| !has_dns_name && is_host(name));
+    let Some(constraints) = ca.list(NAME_CONSTRAINTS) else {
+        return Ok(());
+    };
+    let has_dns_name = tagged(
+        &client.list(ALTERNATIVE_NAMES).unwrap_or_default(),
+        DNS_NAME,
+    )
+    .is_some();
+    let hosts = client
+        .common_names()
+        .into_iter()
+        .filter(|name| !has_dns_name && is_host(name));
     let addresses = client.attributes(EMAIL_ADDRESS).into_iter();
-    for (kind, name) in hosts.map(|it| (DNS_NAME, it)).chain(addresses.map(|it| (EMAIL_NAME, it))) {
+    for (kind, name) in hosts
+        .map(|it| (DNS_NAME, it))
+        .chain(addresses.map(|it| (EMAIL_NAME, it)))
+    {
         let [permitted, excluded] = [0, 1].map(|number| {
-            let subtrees = tagged(&constraints, number).and_then(elements).unwrap_or_default();
-            let bases = subtrees.iter().filter_map(|subtree| tagged(&elements(subtree.value())?, kind));
+            let subtrees = tagged(&constraints, number)
+                .and_then(elements)
+                .unwrap_or_default();
+            let bases = subtrees
+                .iter()
+                .filter_map(|subtree| tagged(&elements(subtree.value())?, kind));
             Vec::from_iter(bases.map(|base| is_within(kind, &name, &String::from_utf8_lossy(base))))
         });
         if excluded.contains(&true) || !(permitted.is_empty() || permitted.contains(&true)) {
-            return Err(format!("the name constraints of the CA {} don't allow {}", ca.name(), client.name()));
+            return Err(format!(
+                "the name constraints of the CA {} don't allow {}",
+                ca.name(),
+                client.name()
+            ));
         }
     }
     Ok(())
@@ -108,8 +163,10 @@ pub fn check_subject(client: &Certificate, ca: &Certificate) -> Checked {
 
 fn is_host(name: &str) -> bool {
     let is_label = |label: &str| {
-        let has_letters =
-            !label.is_empty() && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+        let has_letters = !label.is_empty()
+            && label
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
         has_letters && !label.starts_with('-') && !label.ends_with('-')
     };
     name.contains('.') && name.split('.').all(is_label)
@@ -120,6 +177,9 @@ fn is_within(kind: u32, name: &str, base: &str) -> bool {
     let (name, base) = (name.to_ascii_lowercase(), base.to_ascii_lowercase());
     name.strip_suffix(&base).is_some_and(|rest| {
         let separator = if kind == DNS_NAME { '.' } else { '@' };
-        rest.is_empty() || rest.ends_with(separator) || base.starts_with(['.', '@']) || base.is_empty()
+        rest.is_empty()
+            || rest.ends_with(separator)
+            || base.starts_with(['.', '@'])
+            || base.is_empty()
     })
 }

@@ -25,7 +25,12 @@ pub struct Locked {
 pub use self::real_directory::lock;
 
 #[cfg(not(unix))]
-pub fn lock(_: &std::path::Path, _: bool) -> Result<Locked, ticketing_node::storage::directory::OpenError> {
+pub fn lock(
+    _: &std::path::Path,
+    _: bool,
+) -> Result<Locked, ticketing_node::storage::directory::OpenError> {
     let text = "--data-dir needs Linux or another Unix system".into();
-    Err(ticketing_node::storage::directory::OpenError::Unusable(text))
+    Err(ticketing_node::storage::directory::OpenError::Unusable(
+        text,
+    ))
 }

@@ -19,13 +19,29 @@ pub fn refuse_if_nested(path: &Path) -> Result<(), OpenError> {
     // Either spelling can be the slip: through a link into a data directory, or out of one.
     let absolute = std::path::absolute(path)?;
     let (written, real) = (normalised(&absolute), real(&absolute));
-    let outer = [&written].into_iter().chain(&real).flat_map(|path| path.ancestors().skip(1)).map(Path::to_path_buf);
-    let mut inner: Vec<PathBuf> =
-        if_readable(written.read_dir())?.into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    let outer = [&written]
+        .into_iter()
+        .chain(&real)
+        .flat_map(|path| path.ancestors().skip(1))
+        .map(Path::to_path_buf);
+    let mut inner: Vec<PathBuf> = if_readable(written.read_dir())?
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .collect();
     inner.sort();
-    let others = outer.map(|other| ("inside", other)).chain(inner.into_iter().map(|other| ("directly above", other)));
-    let mut found = others.filter_map(|it| is_data_directory(&it.1).map(|is_one| is_one.then_some(it)).transpose());
-    let Some((place, other)) = found.next().transpose()? else { return Ok(()) };
+    let others = outer
+        .map(|other| ("inside", other))
+        .chain(inner.into_iter().map(|other| ("directly above", other)));
+    let mut found = others.filter_map(|it| {
+        is_data_directory(&it.1)
+            .map(|is_one| is_one.then_some(it))
+            .transpose()
+    });
+    let Some((place, other)) = found.next().transpose()? else {
+        return Ok(());
+    };
     Err(OpenError::Unusable(format!(
         "no data directory is created at {}, because that is {place} the data directory {}. A server there would know \
          no tickets, and could grant held keys again. To use the existing data, set --data-dir {}. If that data is no \
@@ -49,7 +65,9 @@ fn normalised(path: &Path) -> PathBuf {
 
 /// Resolve the links in an absolute path whose last parts may not exist.
 fn real(path: &Path) -> Option<PathBuf> {
-    path.canonicalize().ok().or_else(|| Some(real(path.parent()?)?.join(path.file_name()?)))
+    path.canonicalize()
+        .ok()
+        .or_else(|| Some(real(path.parent()?)?.join(path.file_name()?)))
 }
 
 /// Ignore an error, unless it is a shortage, which says nothing about the file.
@@ -63,6 +81,7 @@ fn if_readable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 fn is_data_directory(path: &Path) -> io::Result<bool> {
     let (identity, mut start) = (path.join(IDENTITY_FILE), [0; MAGIC_PREFIX.len()]);
     Ok(identity.is_file()
-        && if_readable(File::open(identity).and_then(|mut file| file.read_exact(&mut start)))?.is_some()
+        && if_readable(File::open(identity).and_then(|mut file| file.read_exact(&mut start)))?
+            .is_some()
         && start == MAGIC_PREFIX)
 }

@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{
-    flock, fstatvfs, openat, renameat, statat, unlinkat, AtFlags, Dir, FileType, FlockOperation, Mode, OFlags, CWD,
+    flock, fstatvfs, openat, renameat, statat, unlinkat, AtFlags, Dir, FileType, FlockOperation,
+    Mode, OFlags, CWD,
 };
 use rustix::io::Errno;
 use ticketing_node::explain;
@@ -55,28 +56,57 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
     refuse_if_nested(path)?;
     let label = path.display().to_string();
     let folder = make(path).and_then(|()| open_folder(path));
-    let folder = folder.map_err(|error| if is_full(&error) { error.into() } else { OpenError::Inaccessible(error) })?;
+    let folder = folder.map_err(|error| {
+        if is_full(&error) {
+            error.into()
+        } else {
+            OpenError::Inaccessible(error)
+        }
+    })?;
     let path = std::path::absolute(path)?;
-    let mut directory =
-        RealDirectory { label, path, folder, lock: None, files: Mutex::default(), freeing: Worker::start("free")? };
+    let mut directory = RealDirectory {
+        label,
+        path,
+        folder,
+        lock: None,
+        files: Mutex::default(),
+        freeing: Worker::start("free")?,
+    };
     directory.hold(only_check)?;
     let directory = Arc::new(directory);
     let (measured, watched) = (directory.clone(), directory.clone());
     let space = Arc::new(Space::new(move |wanted| measured.free_bytes(wanted)));
-    Ok(Locked { directory, is_gone: Arc::new(move || watched.is_gone()), space })
+    Ok(Locked {
+        directory,
+        is_gone: Arc::new(move || watched.is_gone()),
+        space,
+    })
 }
 
 fn open_folder(path: &Path) -> io::Result<File> {
-    Ok(openat(CWD, path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
+    Ok(openat(
+        CWD,
+        path,
+        OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?
+    .into())
 }
 
 /// Create the directory and its parents if they are missing.
 fn make(path: &Path) -> io::Result<()> {
-    let missing = Vec::from_iter(path.ancestors().take_while(|up| !up.as_os_str().is_empty() && !up.exists()));
+    let missing = Vec::from_iter(
+        path.ancestors()
+            .take_while(|up| !up.as_os_str().is_empty() && !up.exists()),
+    );
     for &made in missing.iter().rev() {
-        DirBuilder::new().mode(if made == path { 0o700 } else { 0o777 }).create(made)?;
+        DirBuilder::new()
+            .mode(if made == path { 0o700 } else { 0o777 })
+            .create(made)?;
         // After a failed sync, the next start must not use a directory that a power failure may take away.
-        open_folder(&made.join(".."))?.sync_all().inspect_err(|_| _ = std::fs::remove_dir(made))?;
+        open_folder(&made.join(".."))?
+            .sync_all()
+            .inspect_err(|_| _ = std::fs::remove_dir(made))?;
     }
     Ok(())
 }
@@ -86,7 +116,10 @@ fn make(path: &Path) -> io::Result<()> {
 fn device_and_inode(path: &Path) -> io::Result<(u64, u64)> {
     #[cfg(target_os = "linux")]
     if let Ok(found) = rustix::fs::statx(CWD, path, AtFlags::empty(), rustix::fs::StatxFlags::INO) {
-        return Ok((rustix::fs::makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino));
+        return Ok((
+            rustix::fs::makedev(found.stx_dev_major, found.stx_dev_minor),
+            found.stx_ino,
+        ));
     }
     path.metadata().map(|found| (found.dev(), found.ino()))
 }
@@ -99,15 +132,27 @@ impl RealDirectory {
     /// Lock both the directory and a file in it. The first release locks only the directory. NFS shows only
     /// locks on regular files to other machines, and may not lock directories at all.
     fn hold(&mut self, only_check: bool) -> Result<(), OpenError> {
-        let refusal = |problem: &str| Err(OpenError::Unusable(format!("data directory {} {problem}", self.label)));
+        let refusal = |problem: &str| {
+            Err(OpenError::Unusable(format!(
+                "data directory {} {problem}",
+                self.label
+            )))
+        };
         let in_use = "is in use by another process. Stop that process first; a server with another --data-dir would \
                       not know its tickets";
         if flock(&self.folder, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {
             return refusal(in_use);
         }
-        let file = match self
-            .open(LOCK, OFlags::RDWR | OFlags::NOFOLLOW | if only_check { OFlags::empty() } else { OFlags::CREATE })
-        {
+        let file = match self.open(
+            LOCK,
+            OFlags::RDWR
+                | OFlags::NOFOLLOW
+                | if only_check {
+                    OFlags::empty()
+                } else {
+                    OFlags::CREATE
+                },
+        ) {
             Err(error) if only_check && error.kind() == ErrorKind::NotFound => return Ok(()),
             file => file?,
         };
@@ -116,18 +161,26 @@ impl RealDirectory {
             Err(Errno::WOULDBLOCK) => return refusal(in_use),
             Err(error) => {
                 let advice = "Choose a directory on a file system that supports locks (--data-dir)";
-                return refusal(&format!("can't be locked: {}. {advice}", explain(&error.into())));
+                return refusal(&format!(
+                    "can't be locked: {}. {advice}",
+                    explain(&error.into())
+                ));
             }
         }
         Ok(())
     }
 
     fn is_gone(&self) -> bool {
-        let Some(segment) = locked(&self.files).segment.clone() else { return false };
+        let Some(segment) = locked(&self.files).segment.clone() else {
+            return false;
+        };
         let (path, written) = &*segment;
         match device_and_inode(path) {
             Ok(found) => found != (written.dev(), written.ino()),
-            Err(error) => matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::NOTDIR | Errno::STALE)),
+            Err(error) => matches!(
+                Errno::from_io_error(&error),
+                Some(Errno::NOENT | Errno::NOTDIR | Errno::STALE)
+            ),
         }
     }
 
@@ -141,13 +194,31 @@ impl RealDirectory {
 
     fn free_now(&self) -> usize {
         // Some file systems report no size.
-        let Some(found) = fstatvfs(&self.folder).ok().filter(|found| found.f_blocks > 0) else { return usize::MAX };
-        let blocks = if rustix::process::geteuid().is_root() { found.f_bfree } else { found.f_bavail };
-        blocks.saturating_mul(found.f_frsize).try_into().unwrap_or(usize::MAX)
+        let Some(found) = fstatvfs(&self.folder)
+            .ok()
+            .filter(|found| found.f_blocks > 0)
+        else {
+            return usize::MAX;
+        };
+        let blocks = if rustix::process::geteuid().is_root() {
+            found.f_bfree
+        } else {
+            found.f_bavail
+        };
+        blocks
+            .saturating_mul(found.f_frsize)
+            .try_into()
+            .unwrap_or(usize::MAX)
     }
 
     fn open(&self, name: &str, flags: OFlags) -> io::Result<File> {
-        Ok(openat(&self.folder, name, flags | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR)?.into())
+        Ok(openat(
+            &self.folder,
+            name,
+            flags | OFlags::CLOEXEC,
+            Mode::RUSR | Mode::WUSR,
+        )?
+        .into())
     }
 
     /// Return a file for writing, which stays open. No call to the disk is made while the list is locked.
@@ -159,12 +230,21 @@ impl RealDirectory {
     }
 
     fn keep_open(&self, name: &str, file: Arc<File>) -> io::Result<Arc<File>> {
-        let segment = name.starts_with(SEGMENT_PREFIX).then(|| file.metadata()).transpose()?;
+        let segment = name
+            .starts_with(SEGMENT_PREFIX)
+            .then(|| file.metadata())
+            .transpose()?;
         let mut files = locked(&self.files);
         if let Some(status) = segment {
             // Only the last two segments are ever written.
-            let newest = files.by_name.keys().rfind(|held| held.starts_with(SEGMENT_PREFIX)).cloned();
-            files.by_name.retain(|held, _| !held.starts_with(SEGMENT_PREFIX) || Some(held) == newest.as_ref());
+            let newest = files
+                .by_name
+                .keys()
+                .rfind(|held| held.starts_with(SEGMENT_PREFIX))
+                .cloned();
+            files.by_name.retain(|held, _| {
+                !held.starts_with(SEGMENT_PREFIX) || Some(held) == newest.as_ref()
+            });
             if newest.is_none_or(|newest| *name > *newest) {
                 files.segment = Some(Arc::new((self.path.join(name), status)));
             }
@@ -190,12 +270,20 @@ impl Directory for RealDirectory {
         for entry in Dir::read_from(&self.folder)? {
             let entry = entry?;
             let kind = match entry.file_type() {
-                FileType::Symlink | FileType::Unknown => statat(&self.folder, entry.file_name(), AtFlags::empty())
-                    .map_or(FileType::Unknown, |status| FileType::from_raw_mode(status.st_mode)),
+                FileType::Symlink | FileType::Unknown => {
+                    statat(&self.folder, entry.file_name(), AtFlags::empty())
+                        .map_or(FileType::Unknown, |status| {
+                            FileType::from_raw_mode(status.st_mode)
+                        })
+                }
                 kind => kind,
             };
             // Other entries, such as `lost+found`, aren't the store's.
-            let name = entry.file_name().to_str().ok().filter(|&name| kind == FileType::RegularFile && name != LOCK);
+            let name = entry
+                .file_name()
+                .to_str()
+                .ok()
+                .filter(|&name| kind == FileType::RegularFile && name != LOCK);
             names.extend(name.map(String::from));
         }
         names.sort_unstable();
@@ -203,11 +291,13 @@ impl Directory for RealDirectory {
     }
 
     fn size(&self, name: &str) -> io::Result<usize> {
-        usize::try_from(statat(&self.folder, name, AtFlags::empty())?.st_size).map_err(io::Error::other)
+        usize::try_from(statat(&self.folder, name, AtFlags::empty())?.st_size)
+            .map_err(io::Error::other)
     }
 
     fn read_at(&self, name: &str, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
-        self.open(name, OFlags::RDONLY)?.read_exact_at(buffer, offset as u64)
+        self.open(name, OFlags::RDONLY)?
+            .read_exact_at(buffer, offset as u64)
     }
 
     fn create(&self, name: &str, size: usize) -> io::Result<()> {
@@ -215,7 +305,10 @@ impl Directory for RealDirectory {
         // A file that begins empty, such as a snapshot, may need all space of the deleted ones.
         self.free_bytes(if size == 0 { usize::MAX } else { size });
         let file = self.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)?;
-        let (zeros, mut pace) = (vec![0; size.min(CHUNK_BYTES)], Pace::new(&file, PIECE_BYTES));
+        let (zeros, mut pace) = (
+            vec![0; size.min(CHUNK_BYTES)],
+            Pace::new(&file, PIECE_BYTES),
+        );
         let filled = (0..size).step_by(CHUNK_BYTES).try_for_each(|offset| {
             file.write_all_at(&zeros[..CHUNK_BYTES.min(size - offset)], offset as u64)?;
             pace.changed(CHUNK_BYTES)
@@ -246,14 +339,17 @@ impl Directory for RealDirectory {
         renameat(&self.folder, name, &self.folder, to)?;
         let file = self.forget(name);
         // A new segment stays open, because the log can't do without it if descriptors run short.
-        file.filter(|_| to.starts_with(SEGMENT_PREFIX)).map_or(Ok(()), |file| self.keep_open(to, file).map(drop))
+        file.filter(|_| to.starts_with(SEGMENT_PREFIX))
+            .map_or(Ok(()), |file| self.keep_open(to, file).map(drop))
     }
 
     /// Remove a file. If it is large, its disk space is freed in the background.
     fn unlink(&self, name: &str) -> io::Result<()> {
         self.forget(name);
         let is_large = self.size(name).is_ok_and(|size| size > FREED_PIECE_BYTES);
-        let large = is_large.then(|| self.open(name, OFlags::RDWR).ok()).flatten();
+        let large = is_large
+            .then(|| self.open(name, OFlags::RDWR).ok())
+            .flatten();
         unlinkat(&self.folder, name, AtFlags::empty())?;
         // Many files may wait for their turn, so they must not take the last descriptors.
         if let Some(file) = large.filter(|file| !shortage::is_kept(file)) {
@@ -293,7 +389,11 @@ struct Pace<'a> {
 
 impl<'a> Pace<'a> {
     fn new(file: &'a File, piece_bytes: usize) -> Self {
-        Pace { file, piece_bytes, unsynced_bytes: 0 }
+        Pace {
+            file,
+            piece_bytes,
+            unsynced_bytes: 0,
+        }
     }
 
     fn changed(&mut self, bytes: usize) -> io::Result<()> {

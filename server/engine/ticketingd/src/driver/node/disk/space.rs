@@ -17,7 +17,10 @@ pub struct Space {
 
 impl Space {
     pub fn new(free_bytes: impl Fn(usize) -> usize + Send + Sync + 'static) -> Self {
-        Space { free_bytes: Box::new(free_bytes), reserved_bytes: NOTHING.into() }
+        Space {
+            free_bytes: Box::new(free_bytes),
+            reserved_bytes: NOTHING.into(),
+        }
     }
 
     /// See `ClusterNode::reserved_bytes`.

@@ -78,7 +78,11 @@ impl Shared {
     fn fail(&self, error: io::Error) {
         // While a directory is being deleted, any of its files may be the first to go missing.
         let is_gone = error.kind() == ErrorKind::NotFound || (self.is_gone)();
-        (self.tell)(if is_gone { Event::LogGone } else { Event::Failed(error) });
+        (self.tell)(if is_gone {
+            Event::LogGone
+        } else {
+            Event::Failed(error)
+        });
     }
 
     fn tell_full(&self, shortage: Option<Arc<io::Error>>) {
@@ -129,7 +133,11 @@ impl Writer {
         let (waiting, room) = (shared.clone(), space.clone());
         store.outwait = Box::new(move |error| waiting.outwait(error));
         store.room = Arc::new(move || room.for_segment());
-        let (wake, segments, stager) = (jobs.clone(), Worker::start("segment")?, Worker::start("snapshot")?);
+        let (wake, segments, stager) = (
+            jobs.clone(),
+            Worker::start("segment")?,
+            Worker::start("snapshot")?,
+        );
         store.in_background = Box::new(move |task| {
             let (wake, segments) = (wake.clone(), segments.clone());
             segments.run(move || {
@@ -147,8 +155,16 @@ impl Writer {
             unwritten: None,
             measured: None,
         };
-        threads::start("wal", move || thread.run().unwrap_or_else(|error| thread.shared.fail(error)))?;
-        Ok(Writer { jobs, shared, stager })
+        threads::start("wal", move || {
+            thread
+                .run()
+                .unwrap_or_else(|error| thread.shared.fail(error))
+        })?;
+        Ok(Writer {
+            jobs,
+            shared,
+            stager,
+        })
     }
 
     /// Queue a job. If the writer has failed, the job is dropped.
@@ -157,13 +173,25 @@ impl Writer {
     }
 
     /// Store a snapshot of this node. Another thread writes the file, so that the log doesn't wait.
-    pub fn put_snapshot(&self, Compacted { snapshot, file, base_index }: Compacted) {
+    pub fn put_snapshot(
+        &self,
+        Compacted {
+            snapshot,
+            file,
+            base_index,
+        }: Compacted,
+    ) {
         let (jobs, shared) = (self.jobs.clone(), self.shared.clone());
         self.stager.run(move || {
             let stage = || stage_snapshot(&*shared.directory, snapshot.clone(), &file);
-            match shared.check_log().and_then(|()| shared.while_staging(stage)) {
+            match shared
+                .check_log()
+                .and_then(|()| shared.while_staging(stage))
+            {
                 Ok(mark) => _ = jobs.send(Job::Mark(mark, base_index)),
-                Err(error) if is_temporary(&error) => (shared.tell)(Event::SnapshotWritten(snapshot, Err(error))),
+                Err(error) if is_temporary(&error) => {
+                    (shared.tell)(Event::SnapshotWritten(snapshot, Err(error)))
+                }
                 Err(error) => shared.fail(error),
             }
         });
@@ -216,7 +244,9 @@ impl Thread {
                         written => self.unwritten = written.map(|()| None)?,
                     }
                 }
-                Job::WriteStopFile(file) => self.store.patiently(|| write_stop_file(&*self.shared.directory, file))?,
+                Job::WriteStopFile(file) => self
+                    .store
+                    .patiently(|| write_stop_file(&*self.shared.directory, file))?,
                 Job::Mark(mark, base_index) => {
                     let (snapshot, size) = (mark.snapshot.clone(), mark.file_bytes as usize);
                     self.store.patiently(|| self.write_succession())?;
@@ -243,9 +273,16 @@ impl Thread {
 
     fn report(&mut self) {
         self.shared.tell_full(self.store.shortage());
-        if self.measured.is_none_or(|measured| measured.elapsed() >= MEASURE_INTERVAL) {
+        if self
+            .measured
+            .is_none_or(|measured| measured.elapsed() >= MEASURE_INTERVAL)
+        {
             self.measured = Some(Instant::now());
-            let (reader, space, shared) = (self.store.reader().clone(), self.space.clone(), self.shared.clone());
+            let (reader, space, shared) = (
+                self.store.reader().clone(),
+                self.space.clone(),
+                self.shared.clone(),
+            );
             self.measurer.run(move || {
                 if let Ok(bytes) = reader.wal_bytes() {
                     (shared.tell)(Event::Measured(bytes, space.left()));
@@ -272,13 +309,17 @@ impl Thread {
         self.shared.check_log()?;
         match install {
             None => self.store.write(&saves, None)?,
-            Some(file) => self.shared.while_staging(|| self.store.write(&saves, Some(&file)))?,
+            Some(file) => self
+                .shared
+                .while_staging(|| self.store.write(&saves, Some(&file)))?,
         }
         (self.shared.tell)(Event::Synced(number, begun.elapsed()));
         Ok(next)
     }
 
     fn write_succession(&self) -> io::Result<()> {
-        self.unwritten.iter().try_for_each(|succession| write_replaced(&*self.shared.directory, succession))
+        self.unwritten
+            .iter()
+            .try_for_each(|succession| write_replaced(&*self.shared.directory, succession))
     }
 }

@@ -21,12 +21,27 @@ const CONNECTED_AGAIN: &str = "the peer connected again";
 pub fn give_up(node: &mut Node, log: &Logger, channel: &mut Channel, trouble: Trouble, now: u64) {
     match trouble {
         Trouble::Bad(bad) => {
-            event(log, Level::Warning, "peer_bad_frame", &channel.address, &bad.0, None, now);
+            event(
+                log,
+                Level::Warning,
+                "peer_bad_frame",
+                &channel.address,
+                &bad.0,
+                None,
+                now,
+            );
             channel.close(&bad.0);
         }
         Trouble::Refused(refused) => {
             refuse(channel, &refused);
-            log_refusal(node, log, &channel.address, &refused, channel.handshake.peer.as_ref(), now);
+            log_refusal(
+                node,
+                log,
+                &channel.address,
+                &refused,
+                channel.handshake.peer.as_ref(),
+                now,
+            );
         }
     }
 }
@@ -39,10 +54,25 @@ fn refuse(channel: &mut Channel, refused: &PeerRefused) {
 
 /// Log that two processes claim one slot.
 fn log_double(log: &Logger, address: &str, text: &str, now: u64) {
-    event(log, Level::Error, "peer_refused", address, text, Some(("reason", Value::text(DOUBLE))), now);
+    event(
+        log,
+        Level::Error,
+        "peer_refused",
+        address,
+        text,
+        Some(("reason", Value::text(DOUBLE))),
+        now,
+    );
 }
 
-fn log_refusal(node: &mut Node, log: &Logger, address: &str, refused: &PeerRefused, peer: Option<&Card>, now: u64) {
+fn log_refusal(
+    node: &mut Node,
+    log: &Logger,
+    address: &str,
+    refused: &PeerRefused,
+    peer: Option<&Card>,
+    now: u64,
+) {
     event(
         log,
         Level::Warning,
@@ -70,48 +100,82 @@ impl Peers {
             // A relay is neither half of a pair nor evidence of a copy.
             return self.adopt(node, place);
         }
-        let (said, opening, address) = (channel.card().clone(), channel.handshake.opening, channel.address.clone());
+        let (said, opening, address) = (
+            channel.card().clone(),
+            channel.handshake.opening,
+            channel.address.clone(),
+        );
         if self.answered(node, &said, &address, channel.opened_ns, now) {
             return;
         }
         let slot = said.hello.slot;
-        let is_live = |old: &Pair| old.ended().is_none() && old.channels[CONTROL].silent_beats < LIVE_BEATS;
-        if self.pairs.get(&slot).is_some_and(|old| is_live(old) && old.card.run != said.run) {
+        let is_live =
+            |old: &Pair| old.ended().is_none() && old.channels[CONTROL].silent_beats < LIVE_BEATS;
+        if self
+            .pairs
+            .get(&slot)
+            .is_some_and(|old| is_live(old) && old.card.run != said.run)
+        {
             return self.turn_away(place, now);
         }
         let is_other = |it: &Channel| {
             let key = |card: &Card, pair| (card.hello.slot, card.run, pair);
-            it.is_half && it.ended.is_none() && key(it.card(), it.handshake.opening.pair) == key(&said, opening.pair)
+            it.is_half
+                && it.ended.is_none()
+                && key(it.card(), it.handshake.opening.pair) == key(&said, opening.pair)
         };
         let other = self.loose.iter().position(is_other);
-        let Some(other) = other.filter(|&other| self.loose[other].handshake.opening.channel != opening.channel) else {
+        let Some(other) =
+            other.filter(|&other| self.loose[other].handshake.opening.channel != opening.channel)
+        else {
             if let Some(other) = other {
                 self.loose[other].close(CONNECTED_AGAIN);
             }
             let channel = &mut self.loose[place];
             channel.is_half = true;
-            channel.deadline = (now + HANDSHAKE_NS, "the other connection of the pair is missing".into());
+            channel.deadline = (
+                now + HANDSHAKE_NS,
+                "the other connection of the pair is missing".into(),
+            );
             return;
         };
-        let mut channels = [place.max(other), place.min(other)].map(|place| self.loose.remove(place));
+        let mut channels =
+            [place.max(other), place.min(other)].map(|place| self.loose.remove(place));
         channels.sort_by_key(|channel| channel.handshake.opening.channel != CHANNEL_CONTROL);
         if let Some(mut old) = self.pairs.remove(&slot) {
             old.end(CONNECTED_AGAIN);
             self.pair_ended(node, old, now);
         }
-        let outbox = Outbox::new(self.reader.clone(), self.reading.clone(), self.waker.clone());
+        let outbox = Outbox::new(
+            self.reader.clone(),
+            self.reading.clone(),
+            self.waker.clone(),
+        );
         self.admit(node, Pair::new(channels, outbox), now);
     }
 
     fn admit(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
         let (slot, own) = (pair.card.hello.slot, card(node, self.run, ANY_SLOT));
         if check_identity(node, &self.log, &own, &mut pair, now) {
-            self.dialers.iter_mut().filter(|dialer| dialer.slot == slot).for_each(|dialer| dialer.reached());
-            event(&self.log, Level::Info, "peer_up", pair.address(), "", Some(("slot", Value::plain(slot))), now);
+            self.dialers
+                .iter_mut()
+                .filter(|dialer| dialer.slot == slot)
+                .for_each(|dialer| dialer.reached());
+            event(
+                &self.log,
+                Level::Info,
+                "peer_up",
+                pair.address(),
+                "",
+                Some(("slot", Value::plain(slot))),
+                now,
+            );
             self.met_slots.insert(slot);
             self.warn_of_version_3(&pair, now);
             let presented = &pair.channels[CONTROL].handshake.own.hello;
-            if (&presented.cluster_id, presented.is_empty) != (&own.hello.cluster_id, own.hello.is_empty) {
+            if (&presented.cluster_id, presented.is_empty)
+                != (&own.hello.cluster_id, own.hello.is_empty)
+            {
                 // This node's identity has changed during the handshake.
                 pair.send_identity(&own.hello);
             }
@@ -151,7 +215,9 @@ impl Peers {
         let to_majority_ns = self.to_majority_ns(self.slot);
         let channel = &mut self.loose[place];
         let (said, slot) = (channel.card(), channel.card().hello.slot);
-        let Some(old) = self.pairs.get_mut(&slot) else { return };
+        let Some(old) = self.pairs.get_mut(&slot) else {
+            return;
+        };
         let text = if old.card.hello.node_id != said.hello.node_id {
             format!("another node of slot {slot} is already connected")
         } else if old.card.hello.extras.is_none() {
@@ -167,15 +233,34 @@ impl Peers {
 
     /// Record a peer's answer to a handshake or an echo. Return true if the peer is a copy. Nobody can tell the
     /// original from the copy, so all its processes are then told to stop.
-    pub(super) fn answered(&mut self, node: &Node, said: &Card, address: &str, asked_ns: u64, now: u64) -> bool {
+    pub(super) fn answered(
+        &mut self,
+        node: &Node,
+        said: &Card,
+        address: &str,
+        asked_ns: u64,
+        now: u64,
+    ) -> bool {
         if !self.copies.answered(said, asked_ns, now) {
             return false;
         }
-        let text = format!("{}; both are told to stop, so replace the node", two_processes(said));
+        let text = format!(
+            "{}; both are told to stop, so replace the node",
+            two_processes(said)
+        );
         log_double(&self.log, address, &text, now);
         let to = said.hello.node_id;
-        let order = Message { sender: node.settings.node_id, to, term: COPIED_TERM, body: Body::Reverted };
-        for waiting in self.loose.iter_mut().filter(|channel| channel.is_waiting(to)) {
+        let order = Message {
+            sender: node.settings.node_id,
+            to,
+            term: COPIED_TERM,
+            body: Body::Reverted,
+        };
+        for waiting in self
+            .loose
+            .iter_mut()
+            .filter(|channel| channel.is_waiting(to))
+        {
             // The peer reads the order only once both of its connections are open.
             waiting.write(|out| frames::encode(out, &order));
             (waiting.was_refused, waiting.deadline) = (true, (now + HANDSHAKE_NS, text.clone()));
@@ -189,8 +274,16 @@ impl Peers {
 }
 
 /// End a pair if its peer now belongs to another cluster, or has become too old. Return whether it goes on.
-pub fn check_identity(node: &mut Node, log: &Logger, own: &Card, pair: &mut Pair, now: u64) -> bool {
-    let Some(refused) = own.refusal(&pair.card) else { return true };
+pub fn check_identity(
+    node: &mut Node,
+    log: &Logger,
+    own: &Card,
+    pair: &mut Pair,
+    now: u64,
+) -> bool {
+    let Some(refused) = own.refusal(&pair.card) else {
+        return true;
+    };
     log_refusal(node, log, pair.address(), &refused, Some(&pair.card), now);
     pair.end(&refused.text);
     false

@@ -16,7 +16,8 @@ const SILENT_BEATS_MAX: u32 = 8;
 const EARLY_FRAMES_MAX: usize = 1024;
 /// An idle connection gives back an output buffer that is larger than this.
 const KEPT_BYTES: usize = 128 << 10;
-const TLS_TIMED_OUT: &str = "the TLS handshake timed out; check the network, and the load on both nodes";
+const TLS_TIMED_OUT: &str =
+    "the TLS handshake timed out; check the network, and the load on both nodes";
 const TLS_HUNG_UP: &str =
     "the TLS handshake failed: the peer hung up; its log says whether it timed out or has other TLS settings";
 
@@ -62,7 +63,13 @@ pub struct Channel {
 }
 
 impl Channel {
-    pub fn new(number: u32, socket: Socket, handshake: Handshake, address: String, now: u64) -> Self {
+    pub fn new(
+        number: u32,
+        socket: Socket,
+        handshake: Handshake,
+        address: String,
+        now: u64,
+    ) -> Self {
         Channel {
             number,
             socket,
@@ -87,7 +94,10 @@ impl Channel {
 
     /// The peer's identity. The handshake must be complete.
     pub fn card(&self) -> &Card {
-        self.handshake.peer.as_ref().expect("a peer that is authenticated")
+        self.handshake
+            .peer
+            .as_ref()
+            .expect("a peer that is authenticated")
     }
 
     /// Whether the handshake has neither succeeded nor failed.
@@ -97,7 +107,11 @@ impl Channel {
 
     /// Whether this is an authenticated connection of this node that is neither admitted nor refused.
     pub fn is_waiting(&self, node_id: u64) -> bool {
-        let is_of_node = self.handshake.peer.as_ref().is_some_and(|card| card.hello.node_id == node_id);
+        let is_of_node = self
+            .handshake
+            .peer
+            .as_ref()
+            .is_some_and(|card| card.hello.node_id == node_id);
         is_of_node && !self.was_refused && !self.is_half
     }
 
@@ -112,9 +126,17 @@ impl Channel {
     /// Close the connection, because its deadline has passed.
     pub fn time_out(&mut self) {
         if self.socket.is_securing() {
-            self.tls_failure = Some(if self.handshake.is_dialer() { "no answer" } else { TLS_TIMED_OUT }.into());
+            self.tls_failure = Some(
+                if self.handshake.is_dialer() {
+                    "no answer"
+                } else {
+                    TLS_TIMED_OUT
+                }
+                .into(),
+            );
         }
-        self.ended.get_or_insert(std::mem::take(&mut self.deadline.1));
+        self.ended
+            .get_or_insert(std::mem::take(&mut self.deadline.1));
     }
 
     /// Read once into the reader, through `buffer`.
@@ -144,7 +166,11 @@ impl Channel {
     pub fn see_end(&mut self) {
         if self.socket.has_ended && self.ended.is_none() {
             self.tls_failure = self.socket.is_securing().then(|| TLS_HUNG_UP.into());
-            self.ended = Some(self.socket.failure().unwrap_or_else(|| "the peer closed it".into()));
+            self.ended = Some(
+                self.socket
+                    .failure()
+                    .unwrap_or_else(|| "the peer closed it".into()),
+            );
         }
     }
 
@@ -153,9 +179,12 @@ impl Channel {
         let was_authenticated = self.handshake.peer.is_some();
         // After its handshake, a relay carries no frames.
         while self.handshake.peer.is_none() || self.handshake.opening.channel != CHANNEL_RELAY {
-            let Some(frame @ Frame { kind, body }) = self.reader.next_frame()? else { break };
+            let Some(frame @ Frame { kind, body }) = self.reader.next_frame()? else {
+                break;
+            };
             if self.handshake.peer.is_none() {
-                self.output.extend(self.handshake.receive(frame).map_err(Trouble::Refused)?);
+                self.output
+                    .extend(self.handshake.receive(frame).map_err(Trouble::Refused)?);
                 if self.handshake.peer.is_some() {
                     self.reader.bytes_max = FRAME_BYTES_MAX;
                 }
@@ -164,7 +193,10 @@ impl Channel {
             } else if self.early.len() < EARLY_FRAMES_MAX {
                 self.early.push((kind, body.into()));
             } else {
-                return Err(BadFrame("too much data before the second connection was ready".into()).into());
+                return Err(BadFrame(
+                    "too much data before the second connection was ready".into(),
+                )
+                .into());
             }
         }
         self.flush();
@@ -197,7 +229,11 @@ impl Channel {
     }
 
     pub fn flush(&mut self) {
-        let data = if self.socket.is_securing() { &[] } else { &self.output[self.sent..] };
+        let data = if self.socket.is_securing() {
+            &[]
+        } else {
+            &self.output[self.sent..]
+        };
         let (bytes, is_full) = self.socket.write(data);
         (self.sent, self.is_full) = (self.sent + bytes, is_full);
         if 2 * self.sent >= self.output.len() {

@@ -60,7 +60,9 @@ pub struct Dialer {
 
 impl Dialer {
     pub fn new(slot: u8, address: &Address) -> io::Result<Self> {
-        let Address::Tcp(host, port) = address else { unreachable!("peers have TCP addresses") };
+        let Address::Tcp(host, port) = address else {
+            unreachable!("peers have TCP addresses")
+        };
         Ok(Dialer {
             slot,
             address: address.to_string(),
@@ -91,7 +93,13 @@ impl Dialer {
     }
 
     /// Do what is due. Call this again until it returns None.
-    pub fn poll(&mut self, registry: &Registry, waker: &Arc<Waker>, numbers: &mut Numbers, now: u64) -> Option<Dialed> {
+    pub fn poll(
+        &mut self,
+        registry: &Registry,
+        waker: &Arc<Waker>,
+        numbers: &mut Numbers,
+        now: u64,
+    ) -> Option<Dialed> {
         if let Some(text) = self.name.poll(now) {
             return Some(Dialed::Warning("peer_dns", text));
         }
@@ -110,7 +118,9 @@ impl Dialer {
             Phase::Connecting(streams, until_ns) => match are_connected(streams) {
                 Ok(true) => {
                     let (mut streams, until_ns) = (std::mem::take(streams), *until_ns);
-                    streams.iter_mut().for_each(|stream| _ = registry.deregister(stream));
+                    streams
+                        .iter_mut()
+                        .for_each(|stream| _ = registry.deregister(stream));
                     self.phase = Phase::Connected;
                     return Some(Dialed::Streams(streams, until_ns));
                 }
@@ -120,7 +130,9 @@ impl Dialer {
             },
             Phase::Pausing(_) | Phase::Connected => {}
         }
-        self.unlogged.take().map(|text| Dialed::Warning("peer_unreachable", text))
+        self.unlogged
+            .take()
+            .map(|text| Dialed::Warning("peer_unreachable", text))
     }
 
     /// Dial the next address. If there is none, the attempt has failed, and `why` is the last reason.
@@ -129,7 +141,9 @@ impl Dialer {
             self.numbers = [numbers.take(), numbers.take()];
             let connect = |&number: &u32| {
                 let mut stream = TcpStream::connect(address)?;
-                registry.register(&mut stream, Source::Peer(number).into(), Interest::WRITABLE).map(|()| stream)
+                registry
+                    .register(&mut stream, Source::Peer(number).into(), Interest::WRITABLE)
+                    .map(|()| stream)
             };
             match self.numbers.iter().map(connect).collect() {
                 Ok(streams) => return self.phase = Phase::Connecting(streams, now + DIAL_NS),
@@ -157,7 +171,13 @@ impl Dialer {
         if now - self.begun_ns > LASTED_NS {
             self.pause_ns = RETRY_NS.0;
         }
-        self.phase = Phase::Pausing(now + if was_refused { REFUSED_RETRY_NS } else { self.pause_ns });
+        self.phase = Phase::Pausing(
+            now + if was_refused {
+                REFUSED_RETRY_NS
+            } else {
+                self.pause_ns
+            },
+        );
         self.pause_ns = RETRY_NS.1.min(2 * self.pause_ns);
     }
 

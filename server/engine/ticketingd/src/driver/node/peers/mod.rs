@@ -128,7 +128,12 @@ fn event(
     field: Option<(&'static str, Value)>,
     now: u64,
 ) {
-    log.limited(now, level, name, text, || [("peer", Value::text(address))].into_iter().chain(field).collect());
+    log.limited(now, level, name, text, || {
+        [("peer", Value::text(address))]
+            .into_iter()
+            .chain(field)
+            .collect()
+    });
 }
 
 impl Peers {
@@ -137,13 +142,27 @@ impl Peers {
         node: &Node,
         settings: &ClusterSettings,
         mut listeners: Vec<Listener>,
-        Plumbing { registry, waker, reader, reading }: Plumbing,
+        Plumbing {
+            registry,
+            waker,
+            reader,
+            reading,
+        }: Plumbing,
         log: Logger,
     ) -> std::io::Result<Self> {
         for listener in &mut listeners {
-            registry.register(listener.source(), Source::Peer(LISTENERS).into(), Interest::READABLE)?;
+            registry.register(
+                listener.source(),
+                Source::Peer(LISTENERS).into(),
+                Interest::READABLE,
+            )?;
         }
-        let (own, higher) = (node.hello(), (0..).zip(&settings.peers).filter(|(slot, _)| *slot > settings.slot));
+        let (own, higher) = (
+            node.hello(),
+            (0..)
+                .zip(&settings.peers)
+                .filter(|(slot, _)| *slot > settings.slot),
+        );
         let mut peers = Peers {
             snapshots: Vec::new(),
             unreadable: None,
@@ -157,7 +176,9 @@ impl Peers {
             secrets: Vec::new(),
             tls: None,
             listeners,
-            dialers: higher.map(|(slot, address)| Dialer::new(slot, address)).collect::<Result<_, _>>()?,
+            dialers: higher
+                .map(|(slot, address)| Dialer::new(slot, address))
+                .collect::<Result<_, _>>()?,
             loose: Vec::new(),
             pairs: BTreeMap::new(),
             met_slots: BTreeSet::new(),
@@ -180,9 +201,15 @@ impl Peers {
 
     /// Use other secrets, and close the connections of removed ones. Return whether any was removed.
     pub fn use_secrets(&mut self, secrets: &[Secret]) -> bool {
-        let old = std::mem::replace(&mut self.secrets, secrets.iter().map(|secret| secret.value.clone()).collect());
+        let old = std::mem::replace(
+            &mut self.secrets,
+            secrets.iter().map(|secret| secret.value.clone()).collect(),
+        );
         self.secrets.resize(secrets.len().max(1), Vec::new());
-        let all = self.loose.iter_mut().chain(self.pairs.values_mut().flat_map(|pair| &mut pair.channels));
+        let all = self
+            .loose
+            .iter_mut()
+            .chain(self.pairs.values_mut().flat_map(|pair| &mut pair.channels));
         for channel in all.filter(|channel| channel.handshake.relies_on_other_than(&self.secrets)) {
             channel.close("its secret was removed");
         }
@@ -191,12 +218,17 @@ impl Peers {
 
     /// Use these certificates for new connections.
     pub fn use_tls(&mut self, tls: &Tls) {
-        self.tls = Some((tls.configs.clone(), tls.dial.clone().expect("the TLS files of a peer")));
+        self.tls = Some((
+            tls.configs.clone(),
+            tls.dial.clone().expect("the TLS files of a peer"),
+        ));
     }
 
     /// Close all connections and the listening sockets.
     pub fn stop(mut self, node: &mut Node) {
-        self.pairs.values_mut().for_each(|pair| pair.end("this node stops"));
+        self.pairs
+            .values_mut()
+            .for_each(|pair| pair.end("this node stops"));
         self.sweep(node, clock_ns());
     }
 
@@ -222,42 +254,64 @@ impl Peers {
 
     /// Return a slot that this node can't dial until its first look-up has ended.
     pub fn awaited_slot(&self, now: u64) -> Option<u8> {
-        self.dialers.iter().find(|dialer| dialer.name.is_awaited(now)).map(|dialer| dialer.slot)
+        self.dialers
+            .iter()
+            .find(|dialer| dialer.name.is_awaited(now))
+            .map(|dialer| dialer.slot)
     }
 
     /// Return a slot whose node has never connected, or None from `wait_ns` after the start on.
     pub fn unmet_slot(&self, wait_ns: u64, now: u64) -> Option<u8> {
-        let unmet = (0..self.slots).find(|slot| *slot != self.slot && !self.met_slots.contains(slot));
+        let unmet =
+            (0..self.slots).find(|slot| *slot != self.slot && !self.met_slots.contains(slot));
         unmet.filter(|_| now.saturating_sub(self.started_ns) < wait_ns)
     }
 
     /// Return the HTTP address that the node in a slot has announced, or nothing.
     pub fn console_address(&self, slot: u8) -> &[u8] {
-        self.pairs.get(&slot).map_or(&[], |pair| &pair.card.console_address)
+        self.pairs
+            .get(&slot)
+            .map_or(&[], |pair| &pair.card.console_address)
     }
 
     /// Return how many milliseconds each connected node's wall clock is ahead, by slot.
     pub fn clocks(&self) -> Vec<(u8, i64)> {
-        self.pairs.iter().map(|(&slot, pair)| (slot, pair.ahead_ms)).collect()
+        self.pairs
+            .iter()
+            .map(|(&slot, pair)| (slot, pair.ahead_ms))
+            .collect()
     }
 
     /// Return the round trip to each node for which it has been measured, by slot.
     pub fn round_trips_ns(&self) -> Vec<(u8, u64)> {
-        self.pairs.iter().filter_map(|(&slot, pair)| Some((slot, pair.round_trip.ns()?))).collect()
+        self.pairs
+            .iter()
+            .filter_map(|(&slot, pair)| Some((slot, pair.round_trip.ns()?)))
+            .collect()
     }
 
     /// Return the round trip between a slot's node and a majority, or 0 if it is unknown.
     pub fn to_majority_ns(&self, slot: u8) -> u64 {
         if slot == self.slot {
-            return of_majority(self.round_trips_ns().into_iter().map(|(_, ns)| ns).collect(), self.slots());
+            return of_majority(
+                self.round_trips_ns()
+                    .into_iter()
+                    .map(|(_, ns)| ns)
+                    .collect(),
+                self.slots(),
+            );
         }
-        self.pairs.get(&slot).map_or(0, |pair| pair.round_trip.peer_to_majority_ns)
+        self.pairs
+            .get(&slot)
+            .map_or(0, |pair| pair.round_trip.peer_to_majority_ns)
     }
 
     // Sending
 
     fn pair_of(&mut self, node_id: u64) -> Option<&mut Pair> {
-        self.pairs.values_mut().find(|pair| pair.card.hello.node_id == node_id)
+        self.pairs
+            .values_mut()
+            .find(|pair| pair.card.hello.node_id == node_id)
     }
 
     /// Queue a message for `flush`, or drop it if its receiver isn't connected.
@@ -292,7 +346,10 @@ impl Peers {
     // Turns
 
     fn channels(&mut self) -> impl Iterator<Item = &mut Channel> {
-        self.pairs.values_mut().flat_map(|pair| &mut pair.channels).chain(&mut self.loose)
+        self.pairs
+            .values_mut()
+            .flat_map(|pair| &mut pair.channels)
+            .chain(&mut self.loose)
     }
 
     pub fn on_event(&mut self, number: u32, event: &Event) {
@@ -308,8 +365,12 @@ impl Peers {
 
     /// Keep the time in which the server couldn't run from counting against its peers.
     pub fn discount_stall(&mut self, stall_ns: u64) {
-        self.loose.iter_mut().for_each(|channel| channel.deadline.0 += stall_ns);
-        self.dialers.iter_mut().for_each(|dialer| dialer.discount_stall(stall_ns));
+        self.loose
+            .iter_mut()
+            .for_each(|channel| channel.deadline.0 += stall_ns);
+        self.dialers
+            .iter_mut()
+            .for_each(|dialer| dialer.discount_stall(stall_ns));
     }
 
     /// Pass what the peers have sent to the node, through `buffer`. The node's turn must follow.
@@ -317,7 +378,12 @@ impl Peers {
         for (slot, end) in (0..self.slots).flat_map(|slot| [(slot, CONTROL), (slot, BULK)]) {
             self.read_pair(node, slot, end, buffer);
         }
-        let ready = Vec::from_iter(self.loose.iter().filter(|it| it.has_input()).map(|it| it.number));
+        let ready = Vec::from_iter(
+            self.loose
+                .iter()
+                .filter(|it| it.has_input())
+                .map(|it| it.number),
+        );
         for number in ready {
             self.read_loose(node, number, buffer);
         }
@@ -326,11 +392,19 @@ impl Peers {
 
     fn read_pair(&mut self, node: &mut Node, slot: u8, end: usize, buffer: &mut [u8]) {
         for _ in 0..READS_PER_TURN {
-            let Some(pair) = self.pairs.get_mut(&slot).filter(|pair| pair.channels[end].has_input()) else { return };
+            let Some(pair) = self
+                .pairs
+                .get_mut(&slot)
+                .filter(|pair| pair.channels[end].has_input())
+            else {
+                return;
+            };
             let result = pair.channels[end].read(buffer);
             // A follower's promise to its leader runs from this time, so it must not lie before the read.
             let now = clock_ns();
-            result.unwrap_or_else(|trouble| give_up(node, &self.log, &mut pair.channels[end], trouble, now));
+            result.unwrap_or_else(|trouble| {
+                give_up(node, &self.log, &mut pair.channels[end], trouble, now)
+            });
             self.take_news(node, slot, end, now);
         }
     }
@@ -340,7 +414,9 @@ impl Peers {
         while let Some(pair) = self.pairs.get_mut(&slot) {
             let node_id = pair.card.hello.node_id;
             match pair.next_news(end, now) {
-                Err(trouble) => return give_up(node, &self.log, &mut pair.channels[end], trouble, now),
+                Err(trouble) => {
+                    return give_up(node, &self.log, &mut pair.channels[end], trouble, now)
+                }
                 Ok(None) => {
                     if end == BULK && pair.channels[BULK].reader.is_inside_frame() {
                         node.receiving(node_id);
@@ -362,7 +438,10 @@ impl Peers {
                 }
                 Ok(Some(News::Answered(asked_ns))) => {
                     let (said, address) = (pair.card.clone(), pair.address().to_owned());
-                    let lately_ns = self.pairs.values().filter_map(|pair| pair.round_trip.lately_ns());
+                    let lately_ns = self
+                        .pairs
+                        .values()
+                        .filter_map(|pair| pair.round_trip.lately_ns());
                     node.measured(of_majority(lately_ns.collect(), self.slots()));
                     self.answered(node, &said, &address, asked_ns, now);
                 }
@@ -371,7 +450,13 @@ impl Peers {
     }
 
     fn read_loose(&mut self, node: &mut Node, number: u32, buffer: &mut [u8]) {
-        let Some(place) = self.loose.iter().position(|it| it.number == number && it.has_input()) else { return };
+        let Some(place) = self
+            .loose
+            .iter()
+            .position(|it| it.number == number && it.has_input())
+        else {
+            return;
+        };
         let channel = &mut self.loose[place];
         let was_securing = channel.socket.is_securing();
         let (result, now) = (channel.read(buffer), clock_ns());
@@ -382,13 +467,17 @@ impl Peers {
             Ok(true) => self.authenticated(node, place, now),
             Ok(false) => {}
             Err(trouble) => {
-                if matches!(&trouble, Trouble::Refused(refused) if refused.text.ends_with(SECRETS_DIFFER)) {
+                if matches!(&trouble, Trouble::Refused(refused) if refused.text.ends_with(SECRETS_DIFFER))
+                {
                     self.secrets_differ_until_ns = now + SECRETS_DIFFER_NS;
                 }
                 give_up(node, &self.log, channel, trouble, now);
             }
         }
-        self.loose.iter_mut().filter(|it| it.number == number).for_each(Channel::see_end);
+        self.loose
+            .iter_mut()
+            .filter(|it| it.number == number)
+            .for_each(Channel::see_end);
     }
 
     /// Do what is due after the node's turn. Return when the next turn is due.
@@ -400,18 +489,44 @@ impl Peers {
             self.beat(now);
         }
         self.pairs.values_mut().for_each(Pair::send_bulk);
-        self.loose.iter_mut().filter(|channel| channel.deadline.0 <= now).for_each(Channel::time_out);
+        self.loose
+            .iter_mut()
+            .filter(|channel| channel.deadline.0 <= now)
+            .for_each(Channel::time_out);
         let has_news = self.sweep(node, now);
         self.accept(node, now);
         self.dial(node, now);
-        for channel in self.pairs.values_mut().flat_map(|pair| &mut pair.channels).chain(&mut self.loose) {
-            channel.socket.await_room(&self.registry, Source::Peer(channel.number).into(), channel.is_full);
+        for channel in self
+            .pairs
+            .values_mut()
+            .flat_map(|pair| &mut pair.channels)
+            .chain(&mut self.loose)
+        {
+            channel.socket.await_room(
+                &self.registry,
+                Source::Peer(channel.number).into(),
+                channel.is_full,
+            );
         }
         let is_busy = self.pairs.values().any(Pair::is_busy)
-            || self.loose.iter().any(|channel| channel.has_input() || channel.ended.is_some())
+            || self
+                .loose
+                .iter()
+                .any(|channel| channel.has_input() || channel.ended.is_some())
             || self.listeners.iter().any(|listener| listener.is_ready);
-        let timers = self.loose.iter().map(|it| it.deadline.0).chain(self.dialers.iter().map(|it| it.due_ns(now)));
-        timers.fold(if has_news || is_busy { now } else { self.beat_ns }, u64::min)
+        let timers = self
+            .loose
+            .iter()
+            .map(|it| it.deadline.0)
+            .chain(self.dialers.iter().map(|it| it.due_ns(now)));
+        timers.fold(
+            if has_news || is_busy {
+                now
+            } else {
+                self.beat_ns
+            },
+            u64::min,
+        )
     }
 
     fn announce_identity(&mut self, node: &mut Node, now: u64) {

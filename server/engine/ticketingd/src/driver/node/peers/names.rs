@@ -38,7 +38,15 @@ impl PeerName {
     pub fn new(host: String, port: u16) -> io::Result<Self> {
         let known = Vec::from_iter(host.parse().map(|ip: IpAddr| SocketAddr::new(ip, port)));
         let resolver = known.is_empty().then(|| Worker::start("dns")).transpose()?;
-        Ok(PeerName { host, port, known, failure: String::new(), resolver, running: None, warned: BTreeSet::new() })
+        Ok(PeerName {
+            host,
+            port,
+            known,
+            failure: String::new(),
+            resolver,
+            running: None,
+            warned: BTreeSet::new(),
+        })
     }
 
     /// Start a look-up, unless one is running or none is needed.
@@ -61,13 +69,19 @@ impl PeerName {
     /// Whether the first look-up is running, and may be expected to end soon.
     pub fn is_awaited(&self, now: u64) -> bool {
         let is_first = self.known.is_empty() && self.failure.is_empty();
-        is_first && self.running.as_ref().is_some_and(|(_, begun_ns)| now < begun_ns + AWAITED_NS)
+        is_first
+            && self
+                .running
+                .as_ref()
+                .is_some_and(|(_, begun_ns)| now < begun_ns + AWAITED_NS)
     }
 
     /// Return when `addresses` stops waiting, or `poll` has a warning, even without an answer.
     pub fn due_ns(&self, now: u64) -> Option<u64> {
         let (_, begun_ns) = self.running.as_ref()?;
-        [begun_ns + FRESH_NS, begun_ns + SLOW_NS].into_iter().find(|&at_ns| at_ns > now)
+        [begun_ns + FRESH_NS, begun_ns + SLOW_NS]
+            .into_iter()
+            .find(|&at_ns| at_ns > now)
     }
 
     /// Take the answer if it has come. Return a problem with DNS that hasn't been logged yet.
@@ -76,7 +90,10 @@ impl PeerName {
         let (answer, is_slow) = (task.result(), now >= begun_ns + SLOW_NS);
         self.running.take_if(|_| answer.is_some());
         let warning = match answer {
-            None if is_slow => format!("the DNS look-up of {} is taking over 1 s; check the name servers", self.host),
+            None if is_slow => format!(
+                "the DNS look-up of {} is taking over 1 s; check the name servers",
+                self.host
+            ),
             None => return None,
             Some(Ok(found)) => {
                 self.known = found;
@@ -85,7 +102,11 @@ impl PeerName {
             }
             Some(Err(why)) => {
                 self.failure = format!("the DNS look-up of {} failed: {why}", self.host);
-                let last = self.known.iter().map(|it| it.ip().to_string()).reduce(|all, it| all + ", " + &it)?;
+                let last = self
+                    .known
+                    .iter()
+                    .map(|it| it.ip().to_string())
+                    .reduce(|all, it| all + ", " + &it)?;
                 format!("{}; using the last answer, {last}", self.failure)
             }
         };
@@ -97,7 +118,9 @@ fn resolve(name: (String, u16)) -> Answer {
     let mut seen = BTreeSet::new();
     let mut found = look_up(name).map_err(|error| explain(&error))?;
     found.retain(|&address| seen.insert(address));
-    (!found.is_empty()).then_some(found).ok_or_else(|| "the name has no address".into())
+    (!found.is_empty())
+        .then_some(found)
+        .ok_or_else(|| "the name has no address".into())
 }
 
 #[cfg(test)]

@@ -28,16 +28,29 @@ impl Peers {
                 match self.listeners[place].accept() {
                     Ok(None) => break,
                     Ok(Some(accepted)) => {
-                        self.make_room(if accepted.fits { HANDSHAKES_MAX } else { share(KEPT_FOR_HANDSHAKES) });
-                        let socket = Socket::new(accepted.stream, self.tls.as_ref().map(|tls| tls.0.clone()));
-                        let (number, handshake) =
-                            (self.numbers.take(), self.handshake(node, CHANNEL_CONTROL, 0, ANY_SLOT));
+                        self.make_room(if accepted.fits {
+                            HANDSHAKES_MAX
+                        } else {
+                            share(KEPT_FOR_HANDSHAKES)
+                        });
+                        let socket = Socket::new(
+                            accepted.stream,
+                            self.tls.as_ref().map(|tls| tls.0.clone()),
+                        );
+                        let (number, handshake) = (
+                            self.numbers.take(),
+                            self.handshake(node, CHANNEL_CONTROL, 0, ANY_SLOT),
+                        );
                         self.open(Channel::new(number, socket, handshake, accepted.peer, now));
                     }
                     Err(error) => {
-                        let text = format!("no connection from a peer can be accepted: {}", explain(&error));
+                        let text = format!(
+                            "no connection from a peer can be accepted: {}",
+                            explain(&error)
+                        );
                         let fields = || vec![("resource", Value::text("files"))];
-                        self.log.limited(now, Level::Warning, "limit_reached", &text, fields);
+                        self.log
+                            .limited(now, Level::Warning, "limit_reached", &text, fields);
                     }
                 }
             }
@@ -48,7 +61,10 @@ impl Peers {
     fn make_room(&mut self, most: usize) {
         let is_unadmitted = |it: &Channel| !it.is_half && !it.handshake.is_dialer();
         for _ in most..=self.loose.iter().filter(|it| is_unadmitted(it)).count() {
-            let silent = self.loose.iter().position(|it| is_unadmitted(it) && !it.socket.has_spoken());
+            let silent = self
+                .loose
+                .iter()
+                .position(|it| is_unadmitted(it) && !it.socket.has_spoken());
             if let Some(place) = silent.or_else(|| self.loose.iter().position(is_unadmitted)) {
                 self.loose.remove(place);
             }
@@ -57,12 +73,20 @@ impl Peers {
 
     pub(super) fn dial(&mut self, node: &Node, now: u64) {
         for place in 0..self.dialers.len() {
-            while let Some(dialed) = self.dialers[place].poll(&self.registry, &self.waker, &mut self.numbers, now) {
+            while let Some(dialed) =
+                self.dialers[place].poll(&self.registry, &self.waker, &mut self.numbers, now)
+            {
                 let Dialer { slot, address, .. } = &self.dialers[place];
                 match dialed {
-                    Dialed::Warning(name, text) => {
-                        event(&self.log, Level::Warning, name, address, &text, Some(("slot", Value::plain(slot))), now)
-                    }
+                    Dialed::Warning(name, text) => event(
+                        &self.log,
+                        Level::Warning,
+                        name,
+                        address,
+                        &text,
+                        Some(("slot", Value::plain(slot))),
+                        now,
+                    ),
                     Dialed::Streams(streams, until_ns) => {
                         if let Err(why) = self.open_dialed(node, place, streams, until_ns, now) {
                             self.dialers[place].ended(Some(why), true, now);
@@ -83,10 +107,21 @@ impl Peers {
     ) -> Result<(), String> {
         let pair = u64::from_be_bytes(random());
         for (end, stream) in streams.into_iter().enumerate() {
-            let Dialer { slot, address, name, numbers, .. } = &self.dialers[place];
-            let tls = self.tls.as_ref().map(|tls| (tls.1.clone(), name.host.as_str()));
-            let (socket, handshake) =
-                (Socket::dialed(Box::new(stream), tls)?, self.handshake(node, end as u8, pair, *slot));
+            let Dialer {
+                slot,
+                address,
+                name,
+                numbers,
+                ..
+            } = &self.dialers[place];
+            let tls = self
+                .tls
+                .as_ref()
+                .map(|tls| (tls.1.clone(), name.host.as_str()));
+            let (socket, handshake) = (
+                Socket::dialed(Box::new(stream), tls)?,
+                self.handshake(node, end as u8, pair, *slot),
+            );
             let mut channel = Channel::new(numbers[end], socket, handshake, address.clone(), now);
             if channel.socket.is_securing() {
                 channel.deadline.0 = until_ns;
@@ -96,8 +131,18 @@ impl Peers {
         Ok(())
     }
 
-    pub(super) fn handshake(&self, node: &Node, channel: u8, pair: u64, wanted_slot: u8) -> Handshake {
-        let opening = Opening { channel, pair, nonce: random() };
+    pub(super) fn handshake(
+        &self,
+        node: &Node,
+        channel: u8,
+        pair: u64,
+        wanted_slot: u8,
+    ) -> Handshake {
+        let opening = Opening {
+            channel,
+            pair,
+            nonce: random(),
+        };
         let mut card = card(node, self.run, wanted_slot);
         card.console_address = self.own_console.clone().into();
         card.protection = Some(self.protection);
@@ -109,8 +154,13 @@ impl Peers {
         _ = channel.socket.options().set_tcp_nodelay(true);
         // After a network failure, reconnecting is faster than waiting for the next retransmission.
         #[cfg(target_os = "linux")]
-        let _ = channel.socket.options().set_tcp_user_timeout(Some(std::time::Duration::from_secs(2)));
-        channel.socket.register(&self.registry, Source::Peer(channel.number).into());
+        let _ = channel
+            .socket
+            .options()
+            .set_tcp_user_timeout(Some(std::time::Duration::from_secs(2)));
+        channel
+            .socket
+            .register(&self.registry, Source::Peer(channel.number).into());
         channel.flush();
         self.loose.push(channel);
     }
@@ -118,11 +168,19 @@ impl Peers {
     /// Drop the connections that have ended. Return whether the node has lost a peer.
     pub(super) fn sweep(&mut self, node: &mut Node, now: u64) -> bool {
         let before = self.pairs.len();
-        while let Some(slot) = self.pairs.iter().find_map(|(&slot, pair)| pair.ended().map(|_| slot)) {
+        while let Some(slot) = self
+            .pairs
+            .iter()
+            .find_map(|(&slot, pair)| pair.ended().map(|_| slot))
+        {
             let pair = self.pairs.remove(&slot).expect("the pair that was found");
             self.pair_ended(node, pair, now);
         }
-        while let Some(place) = self.loose.iter().position(|channel| channel.ended.is_some()) {
+        while let Some(place) = self
+            .loose
+            .iter()
+            .position(|channel| channel.ended.is_some())
+        {
             let channel = self.loose.remove(place);
             let is_logged = !channel.handshake.is_dialer() && channel.socket.has_spoken();
             if let Some(why) = channel.tls_failure.as_ref().filter(|_| is_logged) {
@@ -144,25 +202,57 @@ impl Peers {
     pub(super) fn pair_ended(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
         let PeerHello { node_id, slot, .. } = pair.card.hello;
         let why = pair.ended().unwrap_or_default();
-        event(&self.log, Level::Warning, "peer_down", pair.address(), why, Some(("slot", Value::plain(slot))), now);
+        event(
+            &self.log,
+            Level::Warning,
+            "peer_down",
+            pair.address(),
+            why,
+            Some(("slot", Value::plain(slot))),
+            now,
+        );
         node.peer_down(node_id);
         self.relays.peer_down(slot);
         self.unreadable = pair.unreadable.take().or(self.unreadable.take());
-        self.loose.iter_mut().filter(|it| it.is_waiting(node_id)).for_each(|waiting| waiting.close(DIAL_AGAIN));
-        self.dial_again(&pair.channels[CONTROL], pair.channels.iter().any(|it| it.was_refused), now);
+        self.loose
+            .iter_mut()
+            .filter(|it| it.is_waiting(node_id))
+            .for_each(|waiting| waiting.close(DIAL_AGAIN));
+        self.dial_again(
+            &pair.channels[CONTROL],
+            pair.channels.iter().any(|it| it.was_refused),
+            now,
+        );
     }
 
     /// If this node has dialled a connection that has ended, close the other one, and plan the next attempt.
     fn dial_again(&mut self, ended: &Channel, mut was_refused: bool, now: u64) {
-        let Some(dialer) = self.dialers.iter_mut().find(|dialer| dialer.awaits(ended.number)) else { return };
-        for other in self.loose.iter_mut().filter(|other| dialer.numbers.contains(&other.number)) {
+        let Some(dialer) = self
+            .dialers
+            .iter_mut()
+            .find(|dialer| dialer.awaits(ended.number))
+        else {
+            return;
+        };
+        for other in self
+            .loose
+            .iter_mut()
+            .filter(|other| dialer.numbers.contains(&other.number))
+        {
             was_refused |= other.was_refused;
             other.close("the other connection of the pair ended");
         }
         if ended.socket.is_securing() && ended.deadline.0 <= now {
             return dialer.timed_out(&self.registry, &mut self.numbers, now);
         }
-        let why = ended.tls_failure.clone().unwrap_or_else(|| "it closed the connection during the handshake".into());
-        dialer.ended((ended.is_in_handshake() && !was_refused).then_some(why), was_refused, now);
+        let why = ended
+            .tls_failure
+            .clone()
+            .unwrap_or_else(|| "it closed the connection during the handshake".into());
+        dialer.ended(
+            (ended.is_in_handshake() && !was_refused).then_some(why),
+            was_refused,
+            now,
+        );
     }
 }

@@ -11,7 +11,9 @@ use mio::Waker;
 use ticketing_node::cluster::values::File;
 use ticketing_node::formats_gen::FRAME_CHUNK;
 use ticketing_node::peers::frames;
-use ticketing_node::raft::messages::{size_of_all, Body, Entry, InstallSnapshot, Message, Snapshot};
+use ticketing_node::raft::messages::{
+    size_of_all, Body, Entry, InstallSnapshot, Message, Snapshot,
+};
 use ticketing_node::storage::reader::Reader;
 
 use super::channel::Channel;
@@ -55,7 +57,15 @@ fn entries_of(message: &mut Message) -> &mut [Entry] {
 
 impl Outbox {
     pub fn new(reader: Reader, worker: Worker, waker: Arc<Waker>) -> Self {
-        Outbox { appends: VecDeque::new(), bytes: 0, reading: None, upload: None, reader, worker, waker }
+        Outbox {
+            appends: VecDeque::new(),
+            bytes: 0,
+            reading: None,
+            upload: None,
+            reader,
+            worker,
+            waker,
+        }
     }
 
     pub fn add(&mut self, mut append: Message) {
@@ -64,10 +74,25 @@ impl Outbox {
     }
 
     /// Begin to send a snapshot, unless it is being sent already. This cancels an older one.
-    pub fn add_snapshot(&mut self, bulk: &mut Channel, term: u64, offer: &InstallSnapshot, file: File) {
-        if self.upload.as_ref().is_none_or(|sent| (&sent.snapshot, sent.term) != (&offer.snapshot, term)) {
+    pub fn add_snapshot(
+        &mut self,
+        bulk: &mut Channel,
+        term: u64,
+        offer: &InstallSnapshot,
+        file: File,
+    ) {
+        if self
+            .upload
+            .as_ref()
+            .is_none_or(|sent| (&sent.snapshot, sent.term) != (&offer.snapshot, term))
+        {
             bulk.write(|out| frames::encode_snapshot(out, term, offer, file.len() as u64));
-            self.upload = Some(Upload { term, snapshot: offer.snapshot.clone(), file, at: 0 });
+            self.upload = Some(Upload {
+                term,
+                snapshot: offer.snapshot.clone(),
+                file,
+                at: 0,
+            });
         }
     }
 
@@ -103,18 +128,35 @@ impl Outbox {
 
     /// Return whether the first `Append` can be encoded. If it can't, its payloads are being read.
     fn has_payloads(&mut self) -> Result<bool, Unreadable> {
-        let Some(entries) = self.appends.front_mut().map(entries_of) else { return Ok(true) };
-        let mut evicted = entries.iter().filter(|entry| entry.payload.cached().is_none()).map(|entry| entry.index);
-        let Some(first) = evicted.next() else { return Ok(true) };
+        let Some(entries) = self.appends.front_mut().map(entries_of) else {
+            return Ok(true);
+        };
+        let mut evicted = entries
+            .iter()
+            .filter(|entry| entry.payload.cached().is_none())
+            .map(|entry| entry.index);
+        let Some(first) = evicted.next() else {
+            return Ok(true);
+        };
         let last = evicted.next_back().unwrap_or(first);
         let reading = self.reading.get_or_insert_with(|| {
             let reader = self.reader.clone();
-            let read = move || reader.read_entries(first, last, usize::MAX).map_err(|error| Unreadable(first, error));
+            let read = move || {
+                reader
+                    .read_entries(first, last, usize::MAX)
+                    .map_err(|error| Unreadable(first, error))
+            };
             self.worker.task(&self.waker, read)
         });
-        let Some(result) = reading.result() else { return Ok(false) };
+        let Some(result) = reading.result() else {
+            return Ok(false);
+        };
         self.reading = None;
-        for (entry, read) in entries.iter_mut().skip_while(|entry| entry.index < first).zip(result?) {
+        for (entry, read) in entries
+            .iter_mut()
+            .skip_while(|entry| entry.index < first)
+            .zip(result?)
+        {
             if (read.index, read.term) != (entry.index, entry.term) {
                 let text = format!("entry {} is no longer in the log", entry.index);
                 return Err(Unreadable(first, io::Error::new(ErrorKind::NotFound, text)));

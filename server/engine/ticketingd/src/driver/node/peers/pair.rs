@@ -54,7 +54,15 @@ pub struct Pair {
 impl Pair {
     pub fn new(channels: [Channel; 2], outbox: Outbox) -> Self {
         let card = channels[CONTROL].card().clone();
-        Pair { channels, card, ahead_ms: 0, round_trip: RoundTrip::default(), unreadable: None, outbox, incoming: None }
+        Pair {
+            channels,
+            card,
+            ahead_ms: 0,
+            round_trip: RoundTrip::default(),
+            unreadable: None,
+            outbox,
+            incoming: None,
+        }
     }
 
     pub fn address(&self) -> &str {
@@ -63,7 +71,9 @@ impl Pair {
 
     /// Why the pair is over. Nothing more is then sent or received.
     pub fn ended(&self) -> Option<&str> {
-        self.channels.iter().find_map(|channel| channel.ended.as_deref())
+        self.channels
+            .iter()
+            .find_map(|channel| channel.ended.as_deref())
     }
 
     pub fn end(&mut self, reason: &str) {
@@ -74,14 +84,22 @@ impl Pair {
 
     /// Whether the next turn shouldn't wait for an event.
     pub fn is_busy(&self) -> bool {
-        self.channels.iter().any(Channel::has_input) || (self.outbox.is_ready() && !self.channels[BULK].is_full)
+        self.channels.iter().any(Channel::has_input)
+            || (self.outbox.is_ready() && !self.channels[BULK].is_full)
     }
 
     // Sending
 
     fn end_if_unread(&mut self) {
-        let unsent = [self.channels[CONTROL].unsent_bytes(), self.channels[BULK].unsent_bytes() + self.outbox.bytes];
-        if unsent.into_iter().zip(UNSENT_BYTES_MAX).any(|(bytes, most)| bytes > most) {
+        let unsent = [
+            self.channels[CONTROL].unsent_bytes(),
+            self.channels[BULK].unsent_bytes() + self.outbox.bytes,
+        ];
+        if unsent
+            .into_iter()
+            .zip(UNSENT_BYTES_MAX)
+            .any(|(bytes, most)| bytes > most)
+        {
             self.end("the peer doesn't read fast enough");
         }
     }
@@ -90,8 +108,15 @@ impl Pair {
         self.end_if_unread();
         match message {
             _ if self.ended().is_some() => {}
-            Outgoing::Found(found) => self.channels[CONTROL].queue(|out| frames::encode_found(out, &found)),
-            Outgoing::Raft(append @ Message { body: Body::Append(_), .. }) => self.outbox.add(append),
+            Outgoing::Found(found) => {
+                self.channels[CONTROL].queue(|out| frames::encode_found(out, &found))
+            }
+            Outgoing::Raft(
+                append @ Message {
+                    body: Body::Append(_),
+                    ..
+                },
+            ) => self.outbox.add(append),
             Outgoing::Raft(mut message) => {
                 if let Body::HeartbeatReply(reply) = &mut message.body {
                     make_readable(reply, self.card.hello.extras.as_ref(), self.card.protection);
@@ -111,13 +136,18 @@ impl Pair {
 
     pub fn send_snapshot(&mut self, message: &Message, file: File) {
         if let (Body::InstallSnapshot(offer), None) = (&message.body, self.ended()) {
-            self.outbox.add_snapshot(&mut self.channels[BULK], message.term, offer, file);
+            self.outbox
+                .add_snapshot(&mut self.channels[BULK], message.term, offer, file);
         }
     }
 
     /// Continue to send entries and the snapshot.
     pub fn send_bulk(&mut self) {
-        if let Some(Err(unreadable)) = self.ended().is_none().then(|| self.outbox.send(&mut self.channels[BULK])) {
+        if let Some(Err(unreadable)) = self
+            .ended()
+            .is_none()
+            .then(|| self.outbox.send(&mut self.channels[BULK]))
+        {
             // After reconnecting, the peer gets the snapshot that has replaced them.
             self.end("the entries that it needs aren't available");
             self.unreadable = Some(unreadable);
@@ -126,8 +156,13 @@ impl Pair {
 
     /// Tell the peer which cluster this node belongs to now, and whether its log is empty.
     pub fn send_identity(&mut self, own: &PeerHello) {
-        self.channels[CONTROL]
-            .write(|out| frames::put(out, FRAME_IDENTITY, &[&[own.is_empty.into()], &own.cluster_id]));
+        self.channels[CONTROL].write(|out| {
+            frames::put(
+                out,
+                FRAME_IDENTITY,
+                &[&[own.is_empty.into()], &own.cluster_id],
+            )
+        });
     }
 
     /// Send this node's wall-clock time and an echo, if the peer can read them.
@@ -168,7 +203,8 @@ impl Pair {
             (FRAME_CHUNK, body) => self.on_chunk(body)?,
             (FRAME_IDENTITY, []) => return Err(BadFrame("an identity is empty".into()).into()),
             (FRAME_IDENTITY, [is_empty, cluster_id @ ..]) => {
-                (self.card.hello.is_empty, self.card.hello.cluster_id) = (*is_empty != 0, cluster_id.into());
+                (self.card.hello.is_empty, self.card.hello.cluster_id) =
+                    (*is_empty != 0, cluster_id.into());
                 Some(News::Identity)
             }
             (FRAME_CLOCK, body) if body.len() == CLOCK_HEAD_BYTES => {
@@ -178,13 +214,19 @@ impl Pair {
             }
             (FRAME_ECHO | FRAME_ECHO_REPLY, _) => {
                 self.end_if_unread();
-                self.channels[CONTROL].write(|out| self.round_trip.receive(frame, out, now))?.map(News::Answered)
+                self.channels[CONTROL]
+                    .write(|out| self.round_trip.receive(frame, out, now))?
+                    .map(News::Answered)
             }
             _ => match frames::decode(frame, self.card.hello.node_id, own_id)? {
                 Decoded::Raft(message) => Some(News::Raft(message)),
                 Decoded::Found(found) => Some(News::Found(found)),
                 Decoded::Incoming(message, size) => {
-                    self.incoming = Some(Incoming { message, size, file: Vec::new() });
+                    self.incoming = Some(Incoming {
+                        message,
+                        size,
+                        file: Vec::new(),
+                    });
                     None
                 }
             },
@@ -192,12 +234,16 @@ impl Pair {
     }
 
     fn on_chunk(&mut self, body: &[u8]) -> Result<Option<News>, BadFrame> {
-        let Some(Incoming { size, file, .. }) = &mut self.incoming else { return Ok(None) };
+        let Some(Incoming { size, file, .. }) = &mut self.incoming else {
+            return Ok(None);
+        };
         file.extend_from_slice(body);
         if file.len() as u64 > *size {
             return Err(BadFrame("a file is longer than announced".into()));
         }
         let whole = self.incoming.take_if(|it| it.file.len() as u64 == it.size);
-        Ok(Some(whole.map_or(News::Receiving, |it| News::Snapshot(it.message, it.file.into()))))
+        Ok(Some(whole.map_or(News::Receiving, |it| {
+            News::Snapshot(it.message, it.file.into())
+        })))
     }
 }

@@ -39,7 +39,8 @@ use crate::settings::values::Address;
 const DIAL_NS: u64 = 600 * MS;
 /// The most dials at once. Those of four followers leave room for peers on the leader's port.
 const DIALS_MAX: usize = 8;
-const NO_DESCRIPTOR: &str = "the server needs its remaining open files; raise LimitNOFILE (ulimit -n)";
+const NO_DESCRIPTOR: &str =
+    "the server needs its remaining open files; raise LimitNOFILE (ulimit -n)";
 
 /// A connection that the server must greet.
 pub enum Arrival {
@@ -83,8 +84,16 @@ pub struct Relays {
 
 impl Relays {
     pub fn on_event(&mut self, number: u32, side: usize, event: &Event) {
-        match self.dials.iter_mut().take(DIALS_MAX).find(|dial| dial.number == number) {
-            Some(Dial { step: Step::Greeting(channel), .. }) => _ = channel.socket.on_event(event),
+        match self
+            .dials
+            .iter_mut()
+            .take(DIALS_MAX)
+            .find(|dial| dial.number == number)
+        {
+            Some(Dial {
+                step: Step::Greeting(channel),
+                ..
+            }) => _ = channel.socket.on_event(event),
             _ => self.pipes.on_event(number, side, event),
         }
     }
@@ -95,7 +104,12 @@ impl Relays {
 }
 
 fn log_dial(log: &Logger, event: &'static str, text: &str, dial: &Dial, now: u64) {
-    let fields = || vec![("peer", Value::text(&dial.client.peer)), ("slot", Value::plain(dial.slot))];
+    let fields = || {
+        vec![
+            ("peer", Value::text(&dial.client.peer)),
+            ("slot", Value::plain(dial.slot)),
+        ]
+    };
     log.limited(now, Level::Info, event, text, fields);
 }
 
@@ -105,20 +119,35 @@ impl Peers {
     /// Start relaying a new TCP connection, or give it back if the server should greet it.
     pub fn relay(&mut self, node: &mut Node, client: Accepted, now: u64) -> Option<Accepted> {
         self.close_stale_relays(node, now);
-        let fits = |slot: &u8| self.pairs.get(slot).is_some_and(|pair| pair.card.protection == Some(self.protection));
+        let fits = |slot: &u8| {
+            self.pairs
+                .get(slot)
+                .is_some_and(|pair| pair.card.protection == Some(self.protection))
+        };
         let slot = self.relays.leader.map(|(slot, _)| slot).filter(fits);
-        let Some(slot) = slot.filter(|_| self.protection > 0 && node.serving.role() == ROLE_FOLLOWER) else {
+        let Some(slot) =
+            slot.filter(|_| self.protection > 0 && node.serving.role() == ROLE_FOLLOWER)
+        else {
             return Some(client);
         };
         let (clients, limit) = (node.serving.client_count(), node.serving.limits.connections);
         let rules = &mut node.serving.mode.redirects.relaying;
         let (host, opening) = (host_of(&client.peer), self.relays.dials.len());
-        let Some(lifetime_ns) = rules.begin(host, clients, limit, now, opening) else { return Some(client) };
+        let Some(lifetime_ns) = rules.begin(host, clients, limit, now, opening) else {
+            return Some(client);
+        };
         let mut number = self.numbers.take();
         while self.relays.pipes.contains(number) {
             number = self.numbers.take();
         }
-        let dial = Dial { number, client, slot, step: Step::Waiting, until_ns: now + DIAL_NS, lifetime_ns };
+        let dial = Dial {
+            number,
+            client,
+            slot,
+            step: Step::Waiting,
+            until_ns: now + DIAL_NS,
+            lifetime_ns,
+        };
         self.relays.dials.push_back(dial);
         None
     }
@@ -127,20 +156,35 @@ impl Peers {
         let (relays, rules) = (&mut self.relays, &mut node.serving.mode.redirects.relaying);
         let has_changed = std::mem::replace(&mut relays.leader, rules.leader) != rules.leader;
         if std::mem::take(&mut relays.must_close) || has_changed {
-            relays.dials.drain(..).for_each(|dial| rules.end(host_of(&dial.client.peer), now));
+            relays
+                .dials
+                .drain(..)
+                .for_each(|dial| rules.end(host_of(&dial.client.peer), now));
             relays.pipes.close_all(node, now);
             (relays.is_resolved, relays.failures) = (false, 0);
         }
     }
 
     /// Do the relays' part of a turn through `buffer`, and return when the next turn is due. `tls` is for clients.
-    pub fn serve_relays(&mut self, node: &mut Node, tls: Option<&Arc<Configs>>, buffer: &mut [u8], now: u64) -> u64 {
+    pub fn serve_relays(
+        &mut self,
+        node: &mut Node,
+        tls: Option<&Arc<Configs>>,
+        buffer: &mut [u8],
+        now: u64,
+    ) -> u64 {
         self.close_stale_relays(node, now);
         let mut place = 0;
-        while let Some(mut dial) = (place < DIALS_MAX).then(|| self.relays.dials.remove(place)).flatten() {
+        while let Some(mut dial) = (place < DIALS_MAX)
+            .then(|| self.relays.dials.remove(place))
+            .flatten()
+        {
             let result = match now < dial.until_ns {
                 true => self.advance(node, &mut dial, buffer, now),
-                false => Err(format!("the leader has sent no greeting within {} s", DIAL_NS as f64 / 1e9)),
+                false => Err(format!(
+                    "the leader has sent no greeting within {} s",
+                    DIAL_NS as f64 / 1e9
+                )),
             };
             match result {
                 Ok(true) => self.join(dial, tls, now),
@@ -151,38 +195,70 @@ impl Peers {
                 Err(why) => self.give_back(node, dial, &why, now),
             }
         }
-        let dials = self.relays.dials.iter().take(DIALS_MAX).map(|dial| match &dial.step {
-            Step::Greeting(channel) if channel.has_input() => now,
-            Step::Waiting => self.relays.names.get(&dial.slot).and_then(|it| it.due_ns(now)).unwrap_or(u64::MAX),
-            _ => u64::MAX,
-        });
-        let due_ns = dials.chain(self.relays.dials.front().map(|dial| dial.until_ns)).min().unwrap_or(u64::MAX);
+        let dials = self
+            .relays
+            .dials
+            .iter()
+            .take(DIALS_MAX)
+            .map(|dial| match &dial.step {
+                Step::Greeting(channel) if channel.has_input() => now,
+                Step::Waiting => self
+                    .relays
+                    .names
+                    .get(&dial.slot)
+                    .and_then(|it| it.due_ns(now))
+                    .unwrap_or(u64::MAX),
+                _ => u64::MAX,
+            });
+        let due_ns = dials
+            .chain(self.relays.dials.front().map(|dial| dial.until_ns))
+            .min()
+            .unwrap_or(u64::MAX);
         match node.serving.mode.redirects.relaying.relays {
             0 => due_ns,
-            _ => due_ns.min(self.relays.pipes.turn(node, &self.log, &self.registry, buffer, now)),
+            _ => due_ns.min(
+                self.relays
+                    .pipes
+                    .turn(node, &self.log, &self.registry, buffer, now),
+            ),
         }
     }
 
     /// Take a dial's next step. Return whether the greeting has arrived, or why it won't.
-    fn advance(&mut self, node: &Node, dial: &mut Dial, buffer: &mut [u8], now: u64) -> Result<bool, String> {
+    fn advance(
+        &mut self,
+        node: &Node,
+        dial: &mut Dial,
+        buffer: &mut [u8],
+        now: u64,
+    ) -> Result<bool, String> {
         let token = Source::Relay(dial.number, LEADER).into();
         match std::mem::replace(&mut dial.step, Step::Waiting) {
             Step::Waiting => {
-                let Some(address) = self.leaders_address(dial.slot, now)? else { return Ok(false) };
+                let Some(address) = self.leaders_address(dial.slot, now)? else {
+                    return Ok(false);
+                };
                 let mut stream = TcpStream::connect(address).map_err(|error| explain(&error))?;
                 if shortage::is_kept(&stream) {
                     return Err(NO_DESCRIPTOR.into());
                 }
-                self.registry.register(&mut stream, token, Interest::WRITABLE).map_err(|error| explain(&error))?;
+                self.registry
+                    .register(&mut stream, token, Interest::WRITABLE)
+                    .map_err(|error| explain(&error))?;
                 dial.step = Step::Connecting(stream);
             }
-            Step::Connecting(stream) if !are_connected(std::slice::from_ref(&stream)).map_err(|it| explain(&it))? => {
+            Step::Connecting(stream)
+                if !are_connected(std::slice::from_ref(&stream)).map_err(|it| explain(&it))? =>
+            {
                 dial.step = Step::Connecting(stream);
             }
             Step::Connecting(stream) => {
                 _ = stream.set_nodelay(true);
                 let host = self.relays.names[&dial.slot].host.as_str();
-                let mut socket = Socket::dialed(Box::new(stream), self.tls.as_ref().map(|tls| (tls.1.clone(), host)))?;
+                let mut socket = Socket::dialed(
+                    Box::new(stream),
+                    self.tls.as_ref().map(|tls| (tls.1.clone(), host)),
+                )?;
                 socket.reregister(&self.registry, token);
                 let mut handshake = self.handshake(node, CHANNEL_RELAY, 0, dial.slot);
                 handshake.own.hello.client_address = dial.client.peer.clone().into();
@@ -201,31 +277,61 @@ impl Peers {
 
     /// Return the address that the peer connection uses, or after a failure the next one. Return None while it is
     /// better to wait for the look-up.
-    fn leaders_address(&mut self, slot: u8, now: u64) -> Result<Option<std::net::SocketAddr>, String> {
-        let Address::Tcp(host, port) = &self.addresses[usize::from(slot)] else { unreachable!("a peer's address") };
+    fn leaders_address(
+        &mut self,
+        slot: u8,
+        now: u64,
+    ) -> Result<Option<std::net::SocketAddr>, String> {
+        let Address::Tcp(host, port) = &self.addresses[usize::from(slot)] else {
+            unreachable!("a peer's address")
+        };
         let name = match self.relays.names.entry(slot) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(PeerName::new(host.clone(), *port).map_err(|it| explain(&it))?),
+            Entry::Vacant(entry) => {
+                entry.insert(PeerName::new(host.clone(), *port).map_err(|it| explain(&it))?)
+            }
         };
         // The peer connections report problems with DNS, and so does a failed dial.
         name.poll(now);
         if !std::mem::replace(&mut self.relays.is_resolved, true) {
             name.refresh(&self.waker, now);
         }
-        let Some(mut found) = name.addresses(now).transpose()? else { return Ok(None) };
+        let Some(mut found) = name.addresses(now).transpose()? else {
+            return Ok(None);
+        };
         let pair = self.pairs.get(&slot);
-        let in_use = pair.and_then(|pair| pair.channels[CONTROL].socket.options().peer_addr().ok()?.as_socket());
+        let in_use = pair.and_then(|pair| {
+            pair.channels[CONTROL]
+                .socket
+                .options()
+                .peer_addr()
+                .ok()?
+                .as_socket()
+        });
         found.sort_by_key(|address| Some(address.ip()) != in_use.map(|it| it.ip()));
         Ok(Some(found[self.relays.failures % found.len()]))
     }
 
     fn join(&mut self, dial: Dial, tls: Option<&Arc<Configs>>, now: u64) {
         log_dial(&self.log, "client_relayed", "", &dial, now);
-        let Step::Greeting(channel) = dial.step else { unreachable!("a greeting follows a handshake") };
-        let Channel { socket: leader, reader, .. } = *channel;
+        let Step::Greeting(channel) = dial.step else {
+            unreachable!("a greeting follows a handshake")
+        };
+        let Channel {
+            socket: leader,
+            reader,
+            ..
+        } = *channel;
         let mut client = Socket::new(dial.client.stream, tls.cloned());
         client.register(&self.registry, Source::Relay(dial.number, CLIENT).into());
-        let pipe = Pipe::new(client, leader, reader.unread(), dial.client.peer, now + dial.lifetime_ns, now);
+        let pipe = Pipe::new(
+            client,
+            leader,
+            reader.unread(),
+            dial.client.peer,
+            now + dial.lifetime_ns,
+            now,
+        );
         self.relays.pipes.add(dial.number, pipe);
     }
 
@@ -243,8 +349,13 @@ impl Peers {
     /// Turn a follower's authenticated connection into a client's, or close it.
     pub(super) fn adopt(&mut self, node: &Node, place: usize) {
         let channel = self.loose.remove(place);
-        let connected = self.pairs.get(&channel.card().hello.slot).map(|pair| &pair.card);
-        let Some(address) = relayed_client(channel.card(), connected, self.protection) else { return };
+        let connected = self
+            .pairs
+            .get(&channel.card().hello.slot)
+            .map(|pair| &pair.card);
+        let Some(address) = relayed_client(channel.card(), connected, self.protection) else {
+            return;
+        };
         let leads = node.serving.role() == ROLE_LEADER && !node.serving.is_draining;
         if leads && channel.unsent_bytes() == 0 && !shortage::is_kept(&*channel.socket.options()) {
             let socket = channel.socket;
@@ -261,10 +372,13 @@ fn read_greeting(channel: &mut Channel, buffer: &mut [u8]) -> Result<bool, Strin
     if !channel.has_input() {
         return Ok(false);
     }
-    channel.read(buffer).and_then(|()| channel.greet()).map_err(|trouble| match trouble {
-        Trouble::Bad(bad) => bad.0,
-        Trouble::Refused(refused) => refused.text,
-    })?;
+    channel
+        .read(buffer)
+        .and_then(|()| channel.greet())
+        .map_err(|trouble| match trouble {
+            Trouble::Bad(bad) => bad.0,
+            Trouble::Refused(refused) => refused.text,
+        })?;
     match channel.ended.take() {
         Some(why) => Err(why),
         None if channel.socket.has_ended => Err("the leader has closed the connection".into()),

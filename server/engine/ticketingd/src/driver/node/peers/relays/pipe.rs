@@ -47,17 +47,37 @@ pub struct Pipe {
 
 impl Pipe {
     /// Join two connections. `greeting` is what the leader has sent so far.
-    pub fn new(client: Socket, leader: Socket, greeting: &[u8], address: String, until_ns: u64, now: u64) -> Self {
-        let mut ends =
-            [client, leader].map(|socket| End { socket, unsent: vec![], is_full: false, has_said_all: false });
+    pub fn new(
+        client: Socket,
+        leader: Socket,
+        greeting: &[u8],
+        address: String,
+        until_ns: u64,
+        now: u64,
+    ) -> Self {
+        let mut ends = [client, leader].map(|socket| End {
+            socket,
+            unsent: vec![],
+            is_full: false,
+            has_said_all: false,
+        });
         ends[CLIENT].unsent = greeting.into();
-        Pipe { ends, address, timer_ns: 0, is_queued: false, opened_ns: now, until_ns }
+        Pipe {
+            ends,
+            address,
+            timer_ns: 0,
+            is_queued: false,
+            opened_ns: now,
+            until_ns,
+        }
     }
 
     /// Return when the relay must be closed.
     pub fn deadline_ns(&self) -> u64 {
         match self.ends[CLIENT].socket.is_securing() {
-            true => self.until_ns.min(self.opened_ns + u64::from(HANDSHAKE_TIMEOUT_MS) * MS),
+            true => self
+                .until_ns
+                .min(self.opened_ns + u64::from(HANDSHAKE_TIMEOUT_MS) * MS),
             false => self.until_ns,
         }
     }
@@ -82,10 +102,16 @@ impl Pipe {
     /// connection whose TLS has failed.
     pub fn pump(&mut self, buffer: &mut [u8], now: u64) -> Result<usize, (usize, rustls::Error)> {
         let mut total = 0;
-        self.ends.iter_mut().filter(|end| end.is_full).for_each(|end| end.send(&[]));
+        self.ends
+            .iter_mut()
+            .filter(|end| end.is_full)
+            .for_each(|end| end.send(&[]));
         for from in [CLIENT, LEADER] {
             if self.can_read(from) {
-                let bytes = self.ends[from].socket.read(buffer).map_err(|error| (from, error))?;
+                let bytes = self.ends[from]
+                    .socket
+                    .read(buffer)
+                    .map_err(|error| (from, error))?;
                 // After the leader has finished, the client's input is only good for discarding.
                 if from == LEADER || !self.ends[LEADER].socket.has_ended {
                     self.ends[1 - from].send(&buffer[..bytes]);
@@ -94,14 +120,20 @@ impl Pipe {
             }
         }
         // TLS may have output of its own, and may now be ready for the greeting.
-        self.ends.iter_mut().filter(|end| !end.is_full).for_each(|end| end.send(&[]));
+        self.ends
+            .iter_mut()
+            .filter(|end| !end.is_full)
+            .for_each(|end| end.send(&[]));
         self.pass_ends(now);
         Ok(total)
     }
 
     fn pass_ends(&mut self, now: u64) {
         let [client, leader] = &mut self.ends;
-        if client.socket.has_ended && !leader.is_full && !std::mem::replace(&mut leader.has_said_all, true) {
+        if client.socket.has_ended
+            && !leader.is_full
+            && !std::mem::replace(&mut leader.has_said_all, true)
+        {
             // TLS stays as it is, because the client still gets the replies to its requests.
             _ = leader.socket.options().shutdown(Shutdown::Write);
         }
@@ -117,12 +149,16 @@ impl Pipe {
     /// Ask for an event when a full connection has room again.
     pub fn await_room(&mut self, registry: &Registry, number: u32) {
         for (side, end) in self.ends.iter_mut().enumerate() {
-            end.socket.await_room(registry, Source::Relay(number, side).into(), end.is_full);
+            end.socket
+                .await_room(registry, Source::Relay(number, side).into(), end.is_full);
         }
     }
 
     /// Return the memory that unsent and unread bytes use, also in the kernel.
     pub fn buffered_bytes(&self) -> u64 {
-        self.ends.iter().map(|end| (end.unsent.len() + end.socket.buffered_bytes()) as u64).sum()
+        self.ends
+            .iter()
+            .map(|end| (end.unsent.len() + end.socket.buffered_bytes()) as u64)
+            .sum()
     }
 }

@@ -42,7 +42,11 @@ impl Pipes {
     }
 
     fn offer(&mut self, number: u32) {
-        if self.by_number.get_mut(&number).is_some_and(|pipe| !std::mem::replace(&mut pipe.is_queued, true)) {
+        if self
+            .by_number
+            .get_mut(&number)
+            .is_some_and(|pipe| !std::mem::replace(&mut pipe.is_queued, true))
+        {
             self.queue.push_back(number);
         }
     }
@@ -63,15 +67,28 @@ impl Pipes {
     fn close(&mut self, node: &mut Node, number: u32, now: u64) {
         if let Some(pipe) = self.by_number.remove(&number) {
             self.timers.remove(&(pipe.timer_ns, number));
-            node.serving.mode.redirects.relaying.end(host_of(&pipe.address), now);
+            node.serving
+                .mode
+                .redirects
+                .relaying
+                .end(host_of(&pipe.address), now);
         }
     }
 
     /// Copy some input through `buffer`, and close the relays that are over. Return when the next turn is due.
-    pub fn turn(&mut self, node: &mut Node, log: &Logger, registry: &Registry, buffer: &mut [u8], now: u64) -> u64 {
+    pub fn turn(
+        &mut self,
+        node: &mut Node,
+        log: &Logger,
+        registry: &Registry,
+        buffer: &mut [u8],
+        now: u64,
+    ) -> u64 {
         let until_ns = clock_ns() + TURN_NS;
         for _ in 0..self.queue.len() {
-            let Some(number) = self.queue.pop_front() else { break };
+            let Some(number) = self.queue.pop_front() else {
+                break;
+            };
             self.pump(node, log, registry, number, buffer, now);
             if clock_ns() > until_ns {
                 break;
@@ -90,8 +107,18 @@ impl Pipes {
         }
     }
 
-    fn pump(&mut self, node: &mut Node, log: &Logger, registry: &Registry, number: u32, buffer: &mut [u8], now: u64) {
-        let Some(pipe) = self.by_number.get_mut(&number) else { return };
+    fn pump(
+        &mut self,
+        node: &mut Node,
+        log: &Logger,
+        registry: &Registry,
+        number: u32,
+        buffer: &mut [u8],
+        now: u64,
+    ) {
+        let Some(pipe) = self.by_number.get_mut(&number) else {
+            return;
+        };
         pipe.is_queued = false;
         match pipe.pump(buffer, now) {
             Ok(bytes) if !pipe.is_over() => self.buffered_bytes += BUFFERED_PER_BYTE * bytes as u64,
@@ -124,15 +151,30 @@ impl Pipes {
         if !is_due {
             return;
         }
-        let mut sizes = Vec::from_iter(self.by_number.iter().map(|(&number, pipe)| (pipe.buffered_bytes(), number)));
+        let mut sizes = Vec::from_iter(
+            self.by_number
+                .iter()
+                .map(|(&number, pipe)| (pipe.buffered_bytes(), number)),
+        );
         sizes.sort_unstable();
         self.buffered_bytes = sizes.iter().map(|&(bytes, _)| bytes).sum();
         // Leaving a quarter free keeps the measurements rare, even while the buffers stay almost full.
-        while let Some((bytes, number)) = sizes.pop().filter(|_| self.buffered_bytes > limit / 4 * 3) {
-            let fields = || vec![("resource", Value::text("buffered_bytes")), ("limit", Value::plain(limit))];
+        while let Some((bytes, number)) =
+            sizes.pop().filter(|_| self.buffered_bytes > limit / 4 * 3)
+        {
+            let fields = || {
+                vec![
+                    ("resource", Value::text("buffered_bytes")),
+                    ("limit", Value::plain(limit)),
+                ]
+            };
             log.limited(now, Level::Warning, "limit_reached", "", fields);
             self.buffered_bytes -= bytes;
-            self.by_number.get_mut(&number).into_iter().flat_map(|it| &mut it.ends).for_each(|it| it.socket.abandon());
+            self.by_number
+                .get_mut(&number)
+                .into_iter()
+                .flat_map(|it| &mut it.ends)
+                .for_each(|it| it.socket.abandon());
             self.close(node, number, now);
         }
     }
