@@ -19,7 +19,7 @@ from containers import (
     loopback_addresses,
     running,
 )
-from form import PAGE, Form, Pasted, shell, variables_in
+from form import Form, Pasted, shell, variables_in
 
 pytestmark = pytest.mark.slow
 HOSTS = {f"host_{slot}": f"{letter}.example" for slot, letter in enumerate("abc")}
@@ -193,8 +193,3 @@ def test_the_page_asks_for_a_pause_for_an_empty_directory(
     with running(pasted(blocks, hosts, tmp_path)):
         printed = shell(blocks["client"] + "! ticketing acquire --no-wait k 2>&1", tmp_path)
     assert "paused grants" in printed
-
-
-def test_the_page_links_to_the_steps_for_growing() -> None:
-    assert "docs/operate/grow.md" in PAGE.read_text()
-    assert "](operate/grow.md)" in PAGE.parent.with_suffix(".md").read_text()

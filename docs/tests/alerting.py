@@ -47,7 +47,7 @@ class Prometheus:
     def __init__(self, site: Site, reader: Reader, *more_files: str) -> None:
         if shutil.which("prometheus") is None:
             pytest.skip("no prometheus in PATH (./nox -s toolchains)")
-        self._office, self._reader = site.office, reader
+        self._office = site.office
         (block,) = reader.blocks("monitoring.md#alerts")
         config = yaml.safe_load(faster(reader.use(block)))
         config["rule_files"] += more_files
@@ -102,7 +102,6 @@ class Prometheus:
     def expect(self, names: str) -> dict[str, str]:
         """Wait until an alert that matches the pattern fires, and return its annotations."""
         alert, *_ = self._wait(lambda: self._firing(names), f"{names} fires")
-        self._reader.saw(alert["labels"]["alertname"])
         annotations: dict[str, str] = alert["annotations"]
         return annotations
 

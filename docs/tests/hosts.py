@@ -132,6 +132,13 @@ class Host:
         token = '"Authorization: Bearer $(cat /etc/ticketing/console-token)"'
         return self.run(f"curl --silent --header {token} 'http://127.0.0.1:5228{path}' || :")
 
+    def page(self, path: str) -> str:
+        """Return the body of an HTTP page that must exist."""
+        text = self.get(path)
+        assert text
+        assert "doesn't exist" not in text
+        return text
+
     def status(self) -> dict[str, Any]:
         return json.loads(self.get("/status"))
 

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import importlib
 import re
+import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
 from hosts import REFERENCE
 from runbooks import NEED_SYSTEMD, PAGES, Reader, sections
+from ticketing_server.settings.table import SETTINGS
 
 from tools.builds.environments import ROOT
 
+FLAG_OR_VARIABLE = re.compile(r"--[\w-]+|TICKETING_\w+")
 PAGE = """# Title
 
 ```sh
@@ -20,8 +24,6 @@ PAGE = """# Title
 ```
 
 ## It's a step
-
-Read `applied` in `ticketing-admin status`, pass `--yes` or `--no-such-flag N`, and see `CAPITALS`.
 """
 
 
@@ -56,24 +58,24 @@ def test_no_command_assumes_a_data_directory_or_accepts_an_empty_one() -> None:
     assert not re.findall(r".*(?:/var/lib\b|\$\{?DATA_DIR(?!:\?)).*", commands)
 
 
-def test_the_pages_and_the_chart_give_one_rule_for_the_disk() -> None:
-    """`server/tests/programs/shortages/test_disk_space.py` tries this rule on both servers."""
-    pages = [f"docs/{name}.md" for name in ("server", "checklist", "deploy", "kubernetes")]
-    rule = r"twice as much disk space.*--max-memory.*, and at least 1 GiB"
-    for name in (*pages, "deploy/helm/values.yaml"):
-        assert re.search(rule, (ROOT / name).read_text()), name
+def test_every_flag_and_variable_in_a_sentence_exists() -> None:
+    admin = Path(sys.executable).with_name("ticketing-admin")
+    server = admin.with_name("ticketing-server")
+    commands = [[admin, name] for name in ("tickets", "transfer", "restore", "recover")]
+    commands += [[server], [server, "certificates"]]
+    helps = [subprocess.check_output([*words, "--help"], text=True) for words in commands]
+    known = set(FLAG_OR_VARIABLE.findall(" ".join(helps))) | {setting.env for setting in SETTINGS}
+
+    prose = re.sub(r"```.*?```", "", "".join(sections().values()), flags=re.DOTALL)
+    named = set(FLAG_OR_VARIABLE.findall(" ".join(re.findall(r"`([^`]+)`", prose))))
+    assert "--data-dir" in named
+    assert named - known == set()
 
 
-def test_a_block_that_is_not_run_and_a_field_that_is_not_shown_are_noticed(tmp_path: Path) -> None:
+def test_a_block_that_is_not_run_is_noticed(tmp_path: Path) -> None:
     (tmp_path / "new.md").write_text(PAGE)
     reader = Reader([tmp_path / "new.md"])
     assert list(reader.sections) == ["new.md", "new.md#its-a-step"]
     (block,) = reader.omissions("new.md")
     reader.use(block)
-    assert not list(reader.omissions("new.md"))
-    reader.saw("ticketing-admin status\nunapplied 7")
-    assert list(reader.omissions("new.md#its-a-step")) == [
-        "applied",
-        "--no-such-flag N",
-        "CAPITALS",
-    ]
+    assert not reader.omissions("new.md")

@@ -36,9 +36,8 @@ def is_granted(site: Site) -> bool:
 def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None:
     hosts, office = site.cluster(), site.office
     site.start_job()
-    prometheus = Prometheus(site, reader, reader.saw("alerts-long-holds.yaml"))
+    prometheus = Prometheus(site, reader, "alerts-long-holds.yaml")
     assert prometheus.loaded() == set(rules())
-    reader.saw("deploy/monitoring")
 
     # The cluster is idle, apart from TCP probes.
     office.run("""while :; do
@@ -158,14 +157,13 @@ def test_a_transfer_gets_around_a_blocked_leader(
     if relay == "on":
         eventually(lambda: is_granted(site), "a follower relays for a new client")
         gauges = "".join(host.get("/metrics") for host in hosts)
-        assert reader.saw("ticketing_relayed_connections") in gauges
-        assert f"{reader.saw('client_relayed')} peer={office.address}:" in logs(site)
+        assert "ticketing_relayed_connections" in gauges
+        assert f"client_relayed peer={office.address}:" in logs(site)
         eventually(lambda: "client_returns" in logs(site), "a follower warns")
         warning = next(line for line in logs(site).splitlines() if "client_returns" in line)
-        assert f"{leader.name}:5225" in reader.saw(warning)
+        assert f"{leader.name}:5225" in warning
     else:
         assert not is_granted(site)
-        reader.understands("client_returns")
 
     (transfer,) = reader.blocks(f"{PAGE}#clients-cant-reach-the-leader")
     reader.run(transfer, leader)
@@ -190,7 +188,7 @@ def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader
 
     (site.folder / "delay").write_text("0.17")
     prometheus.expect("TicketingRoundTripLong")
-    assert "peer_slow" in reader.saw(logs(site))
+    assert "peer_slow" in logs(site)
     site.take()
     assert not prometheus.fired("critical")
 
@@ -198,7 +196,7 @@ def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader
     prometheus.expect("TicketingNoLeader")
     assert not is_granted(site)
     eventually(lambda: "round trip" in hosts[0].get("/readyz"), "the page gives the reason")
-    reader.get(hosts[0], "/metrics")
+    assert "ticketing_raft_peer_round_trip_seconds" in hosts[0].get("/metrics")
 
     (site.folder / "delay").unlink()
     site.take()
@@ -222,8 +220,7 @@ def test_a_wrong_mtu_on_every_link_is_reported_and_corrected(site: Site, reader:
     site.office.run(f"while [ ! -e enough ]; do {burst} || :; sleep 2; done > load.log 2>&1 &")
 
     prometheus.expect("TicketingNothingCommitted|TicketingNoLeader")
-    reader.understands("TicketingNothingCommitted", "TicketingNoLeader")
-    eventually(lambda: "entries_not_received" in reader.saw(logs(site)), "a log names the cause")
+    eventually(lambda: "entries_not_received" in logs(site), "a log names the cause")
     reader.run(ping, hosts[0], code=1)
     reader.run(ping.replace("1472", "1372"), hosts[0])
     reader.run(lower, *hosts)
@@ -249,10 +246,9 @@ def test_hanging_disks_on_a_majority_are_reported(site: Site, reader: Reader) ->
     site.office.run(NEW_CLIENTS)
 
     prometheus.expect("TicketingNothingCommitted|TicketingNoLeader")
-    reader.understands("TicketingNothingCommitted")
     assert not is_granted(site)
     for host in followers:
-        assert "slow_disk" in reader.saw(host.log)
+        assert "slow_disk" in host.log
         host.run("kill $(cat tracer)")
     site.take()
     prometheus.expect_end("TicketingNothingCommitted|TicketingNoLeader")
@@ -273,10 +269,10 @@ def test_a_broken_access_file_is_reported_and_a_secret_revoked(site: Site, reade
     secrets.write_text(kept)
     eventually(lambda: "reloaded_in_part what=secrets names=default\n" in server.log, "revoked")
     prometheus.expect("TicketingReloadFailing")
-    assert 'ticketing_reload_failing{file="access-file"} 1' in reader.get(server, "/metrics")
+    assert 'ticketing_reload_failing{file="access-file"} 1' in server.page("/metrics")
     cause = "reload_failed what=secrets: /etc/ticketing/access: line 1: there is a space"
     eventually(lambda: server.log.count(cause) > 1, "the log repeats the cause")
 
     rules_file.write_text("default *\n")
-    eventually(lambda: "info reloaded " in reader.saw(server.log), "the files are loaded")
+    eventually(lambda: "info reloaded " in server.log, "the files are loaded")
     prometheus.expect_end("TicketingReloadFailing")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from hosts import REFERENCE, Host, Site, eventually
+from hosts import Host, Site, eventually
 from runbooks import Reader, follows, starts_with_reference
 from test_runbooks_recovery import RESTORE, choose
 
@@ -85,7 +85,7 @@ def test_a_durable_server_keeps_its_tickets_in_both_directions(
     acquire(server, "first", code=75)
     second = acquire(server, "second")
     assert token_of(second) > token_of(first)
-    assert "second" in reader.admin(server, "tickets")
+    assert "second" in server.admin("tickets")
 
     move(reader, BACK, server)
     for key in ("first", "second"):
@@ -118,7 +118,6 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     for section in (THERE, BACK):
         for slot, host in enumerate(hosts):
             move(reader, section, host, is_node=True)
-            reader.saw(host.run("cat /var/lib/service/unit"))
             assert limits_of(host) == limits
             if (leader := site.leader()) is not host:
                 leader.admin(f"transfer --to {slot}")
@@ -141,9 +140,7 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     assert a.run("cat /var/lib/service/pid") == started
     # The first test restarts a single server.
     reader.use(reader.blocks(THERE)[0])
-    # deploy/tests swaps the images.
-    reader.saw(a.run("cat ticketing/deploy/Dockerfile"))
-    reader.admin(a, "status")
+    a.admin("status")
 
 
 @starts_with_reference
@@ -172,10 +169,11 @@ def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> No
     # The reader overlooks node 0.
     check_first(reader, b)
     move(reader, THERE, b, is_node=True)
-    eventually(lambda: "version_3_peer" in reader.saw(b.log), "the moved node warns")
+    eventually(lambda: "version_3_peer" in b.log, "the moved node warns")
+    assert "in_cluster" in b.log
     for path in ("/status", "/readyz"):
-        reader.get(b, path)
-    reader.admin(b, "status")
+        b.page(path)
+    b.admin("status")
     reader.run(f"ticketing-admin --secret-file {ADMIN_SECRET} status", b)
 
     a.set(listen_v3="")
@@ -208,7 +206,7 @@ def test_each_server_starts_from_the_backup_of_the_other(server: Host, reader: R
 @follows("admin.md#access", "ports.md#the-admin-port")
 def test_the_admin_port_of_each_server_admits_its_clients(server: Host, reader: Reader) -> None:
     def administer() -> None:
-        reader.admin(server, "status")
+        server.admin("status")
         reader.run(f"ticketing-admin --secret-file {ADMIN_SECRET} status", server)
         for variable in (f"SECRET_FILE={ADMIN_SECRET}", f"SECRET=$(cat {ADMIN_SECRET})"):
             reader.run(f"TICKETING_ADMIN_{variable} ticketingd admin status", server)
@@ -219,19 +217,17 @@ def test_the_admin_port_of_each_server_admits_its_clients(server: Host, reader: 
         options = " ".join(f'--header "{line}"' for line in lines)
         url = f"http://127.0.0.1:5229/ticketing.admin.v1.Admin/{method}"
         command = f"curl --silent -o /dev/null -w '%{{http_code}}' -X POST {options} {url}"
-        return int(server.run(reader.saw(command)))
+        return int(server.run(command))
 
     (server.home / "call.py").write_text(GRPC_CALL)
     administer()
     server.run("python call.py")
-    reader.understands("authorization: Bearer SECRET", REFERENCE)
 
     move(reader, THERE, server)
     administer()
     server.run("python call.py", code=1)
     eventually(lambda: "admin_denied" in server.log, "the server logs the gRPC call")
-    reader.saw(server.log)
-    assert reader.get(server, "/readyz") == "ready\n"
+    assert server.page("/readyz") == "ready\n"
     assert post("Host: localhost", "Content-Length: 0") == 200
     assert post(content_type="application/connect+proto", method="TakeSnapshot") == 200
     assert post("Origin: http://localhost") >= 400

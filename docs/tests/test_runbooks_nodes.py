@@ -26,7 +26,7 @@ def test_a_node_is_replaced_but_never_a_majority(site: Site, reader: Reader) -> 
     site.publish_names(a=new)
     b.wait_until_ready()
     assert "503" in reader.run(replace, new)
-    reader.get(new, "/readyz")
+    new.page("/readyz")
     site.expect_job()
 
     new.crash()
@@ -74,7 +74,6 @@ def test_lost_directories_give_no_key_a_second_holder(site: Site, reader: Reader
     eventually(lambda: "can be restarted now" in reader.run(why, server), "the lease ends")
     reader.run(restart, server)
     site.take("held")
-    reader.saw(server.log)
 
     server.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
     server.run("cp ticketing/deploy/systemd/node.env /etc/ticketing/environment")
@@ -93,7 +92,8 @@ def test_lost_directories_give_no_key_a_second_holder(site: Site, reader: Reader
         host.run("systemctl stop ticketing; rm -r /var/lib/ticketing")
     site.start(hosts)
     assert site.is_paused("held")
-    reader.saw(server.log)
+    assert "new_data_dir" in server.log
+    assert "cluster_founded" in server.log
 
 
 @follows("nodes.md#if-a-node-was-copied")
@@ -107,8 +107,8 @@ def test_a_copied_node_and_its_original_stop_and_are_replaced(site: Site, reader
     copy.attempt("systemctl start ticketing")
     for process in (a, copy):
         assert process.exit_code() == 4
-        reader.saw(process.run("ls /var/lib/ticketing"))
-    reader.saw(b.log + c.log)
+    assert "stopped-copied" in files_of(a) | files_of(copy)
+    assert "runs in two processes" in b.log + c.log
     b.wait_until_ready()
     reader.run(*reader.blocks("nodes.md#replacing-a-node"), a)
     c.crash()
@@ -173,11 +173,13 @@ def test_going_back_from_a_higher_table_version_needs_the_backup(
     if site.leader() is c:
         c.admin("transfer")
         eventually(lambda: site.leader() is not c, "an upgraded node leads")
-    reader.saw(site.office.attempt("ticketing acquire --limit 2 semaphore").stdout)
+    refusal = site.office.attempt("ticketing acquire --limit 2 semaphore").stdout
     change_release(reader, c)
     eventually(lambda: all(x.status()["table_version"] == 2 for x in hosts), "the version rises")
-    reader.saw("".join(host.log for host in hosts))
-    assert re.search(r"table version +2\n", reader.admin(a, "status"))
+    logs = "".join(host.log for host in hosts)
+    assert "upgrade_pending" in refusal + logs
+    assert "table_version" in logs
+    assert re.search(r"table version +2\n", a.admin("status"))
     site.take(options="--limit 2")
 
     stop, start = reader.blocks("upgrade.md")
@@ -187,7 +189,7 @@ def test_going_back_from_a_higher_table_version_needs_the_backup(
     c.install("cab426a")
     c.run("systemctl start ticketing")
     eventually(lambda: "table versions 2 to 2" in c.log, "the others refuse the node")
-    reader.saw(c.log)
+    assert "peer_refused" in c.log
     assert c.get("/readyz") != "ready\n"
     c.run("systemctl stop ticketing")
     c.install()

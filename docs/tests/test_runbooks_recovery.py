@@ -72,7 +72,9 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     reader.run(stop, a, b, c)
     assert "30s" in reader.run(restore, a)
     assert site.is_paused("forgotten")
-    reader.admin(a, "status")
+    status = a.admin("status")
+    assert "grants paused" in status
+    assert "fingerprint" in status
     reader.run(start, b, c)
     assert site.take("forgotten") > highest
     a.crash()
@@ -82,7 +84,7 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     printed = a.run("ticketingd admin restore --snapshot backup.snap --data-dir default")
     assert re.search(r"nothing for (1d|24h)", printed)
     zero = "ticketingd admin restore --snapshot backup.snap --data-dir zero --restart-grace 0s"
-    assert "as soon as" in a.run(reader.saw(zero))
+    assert "as soon as" in a.run(zero)
 
 
 @on(EMERGENCY, Setup(REFERENCE, has_mount=True))
@@ -213,7 +215,6 @@ def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
     assert site.is_refused("held")
     site.take()
     site.restore_beside(c)
-    reader.saw(a.log + c.log)
 
 
 @on(EMERGENCY, Setup(REFERENCE, has_mount=True))
@@ -228,17 +229,16 @@ def test_a_durable_server_grows_and_its_job_goes_on(site: Site, reader: Reader) 
     grow, start = reader.blocks("grow.md#from-one-durable-server-to-a-cluster")
     reader.run(grow, a)
     a.run("ticketingd admin restore --snapshot backup.snap --data-dir copy")
-    assert "slot 4" in a.run(reader.saw("ticketingd admin grow --data-dir copy --slot 4 --slots 5"))
+    assert "slot 4" in a.run("ticketingd admin grow --data-dir copy --slot 4 --slots 5")
     a.run("systemctl start ticketing", code=1)
     assert "--cluster" in a.log.splitlines()[-1]
     # The hosts share /usr, so the package's copy of the file comes from the clone.
-    reader.understands("/usr/share/ticketing/environment")
     a.run("cp deploy/package/environment /etc/ticketing/environment")
     reader.run(start, a)
     assert site.take() > token
     reader.run(start, b, c)
-    reader.get(c, "/readyz")
-    assert "fingerprint" in reader.admin(a, "status")
+    c.page("/readyz")
+    assert "fingerprint" in a.admin("status")
     a.crash()
     site.expect_job()
     assert site.is_refused("held")
@@ -266,10 +266,10 @@ def test_three_nodes_become_five(site: Site, reader: Reader) -> None:
     choose(reader, old[0], token, grace="1s")
     reader.run(*reader.blocks("grow.md#from-three-nodes-to-five"), old[0])
     reader.run(start, *hosts)
-    reader.admin(old[0], "status")
+    old[0].admin("status")
     old[0].crash()
     old[1].crash()
     assert site.take() > token
     assert site.is_refused("held")
-    refused = old[0].run(reader.saw("ticketingd admin grow --data-dir /var/lib/ticketing"), code=4)
+    refused = old[0].run("ticketingd admin grow --data-dir /var/lib/ticketing", code=4)
     assert "already belongs to a cluster" in refused

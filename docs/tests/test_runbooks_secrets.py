@@ -45,7 +45,6 @@ def reloading(reader: Reader, block: str, host: Host, what: str) -> None:
     reader.run(block, host)
     loaded = re.compile(rf"reloaded .*what={what}\b")
     eventually(lambda: loaded.search(host.log[before:]), f"{host.name} loads {what}")
-    reader.saw(host.log[before:])
 
 
 def is_cut_off(host: Host, hosts: Sequence[Host]) -> bool:
@@ -118,7 +117,7 @@ def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reade
     for host in hosts:
         reloading(reader, add, host, "secrets")
     in_use = re.compile(r'ticketing_secret_connections{secret="default"} [1-9]')
-    eventually(lambda: in_use.search(reader.get(site.leader(), "/metrics")), "the job is counted")
+    eventually(lambda: in_use.search(site.leader().page("/metrics")), "the job is counted")
     assert 'ticketing_secret_connections{secret="green"} 0' in site.leader().get("/metrics")
     office.run("cp new-secret secret")
     for host in hosts:
@@ -129,8 +128,7 @@ def test_a_job_outlives_a_change_of_the_clients_secret(site: Site, reader: Reade
 
     leader = site.leader()
     leader.run("mv /etc/ticketing/secret .; systemctl reload ticketing", code=2)
-    reader.saw(leader.run("cat /var/lib/service/unit"))
-    eventually(lambda: "reload_failed" in reader.saw(leader.log), "the server complains")
+    eventually(lambda: "reload_failed" in leader.log, "the server complains")
     site.take()
 
 
@@ -140,30 +138,28 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     secrets = "".join(reader.use(*reader.blocks(section)) for section in SECRET_FILES)
     (access,) = map(reader.use, reader.blocks("secrets.md#keys-per-team"))
-    unnamed = office.run(reader.saw("ticketingd secret"))
+    unnamed = office.run("ticketingd secret")
     (server.folder / "etc/ticketing/secret").write_text(f"{secrets}{unnamed}")
     (server.folder / "etc/ticketing/access").write_text(access)
     server.set(access_file="/etc/ticketing/access")
     server.run("systemctl restart ticketing", code=1)
-    assert "default" in reader.saw(server.log.rpartition(f"{site.program}:")[2])
+    assert "default" in server.log.rpartition(f"{site.program}:")[2]
 
     (server.folder / "etc/ticketing/secret").write_text(secrets)
     server.run("systemctl start ticketing")
     (office.home / "secret").write_text(secrets)
     site.take("billing/1")
-    reader.saw(office.run(reader.saw("ticketing acquire billing-eu"), code=77))
+    office.run("ticketing acquire billing-eu", code=77)
     eventually(
         lambda: re.search("request_forbidden.*billing-eu.*secret=blue", server.log), "logged"
     )
-    assert "can read all teams' keys from /status" in reader.saw(server.log)
-    assert "billing/1" in reader.get(server, "/status")
-    reader.saw(server.get("/metrics"))
+    assert "can read all teams' keys from /status" in server.log
+    assert "billing/1" in server.page("/status")
     (office.home / "secret").write_text(secrets.splitlines()[-1])
     site.take("anything")
 
-    reader.understands("name secret", "name:exact")
     stale = f"TICKETING_ADMIN_SECRET={'x' * 16} TICKETING_ADMIN_SECRET_FILE=admin-secret"
-    refusal = reader.saw(server.run(f"{stale} ticketingd admin status", code=6))
+    refusal = server.run(f"{stale} ticketingd admin status", code=6)
     assert "came from TICKETING_ADMIN_SECRET, which overrides" in refusal
 
     server.run("systemctl stop ticketing")
@@ -171,8 +167,7 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     server.set(access_file="")
     server.run("systemctl start ticketing")
     reloading(reader, "systemctl reload ticketing", server, "secrets")
-    for name in ("secret-files.txt", "access-files.txt"):
-        reader.saw((ROOT / "spec" / name).resolve(strict=True).name)
+    assert "line-2" in server.log
 
 
 @follows("tls.md#renewing-the-certificate", AUTHORITY)
@@ -191,7 +186,7 @@ def test_the_authority_changes_without_cutting_off_a_node(site: Site, reader: Re
 
     make, *rounds = reader.blocks(AUTHORITY)
     reader.run(make, office)
-    reader.saw(office.run("ls certs/* new-certs/*"))
+    office.run("test -s new-certs/ca.key")
     office.copy("new-certs", *hosts)
     for block, trusted in zip(rounds, ("both.pem", "both.pem", "ca.pem"), strict=True):
         office.run(f"cp new-certs/{trusted} ca.pem")
@@ -243,7 +238,6 @@ def test_one_client_is_locked_out_and_the_other_stays(site: Site, reader: Reader
     eventually(lambda: "tls_failed" in server.log, "the server logs the refusal")
     become("alice")
     site.take()
-    reader.saw(server.run("ticketing-server --help"))
 
 
 @follows("tls.md#with-openssl")
@@ -267,7 +261,6 @@ def test_a_renewal_without_client_authentication_is_not_loaded(site: Site, reade
     a.attempt(reader.blocks("tls.md#renewing-the-certificate")[1])
     eventually(lambda: re.search("reload_failed.*lacks clientAuth", a.log), "a refusal")
     assert working in site.office.attempt("openssl s_client -connect a.example:5227").stdout
-    reader.saw(a.log)
 
 
 @follows(ACCEPTED)
@@ -284,13 +277,10 @@ def test_an_intermediate_authority_is_trusted_once_it_is_marked(site: Site, read
 
     trust("intermediate.pem")
     office.run("ticketing acquire --no-wait k", 69)
-    eventually(lambda: "tls_failed" in reader.saw(server.log), "the server logs the refusal")
+    eventually(lambda: "tls_failed" in server.log, "the server logs the refusal")
     reader.run(*reader.blocks(ACCEPTED), office)
     trust("clients-ca.pem")
     site.take()
-    # The tests of ticketingd run these cases, which include the page's table, in both servers.
-    reader.saw((ROOT / "spec/certificates.toml").read_text())
-    reader.saw(office.run("openssl x509 -help"))
 
 
 @follows("tls.md#with-cert-manager")
@@ -305,4 +295,3 @@ def test_the_request_for_cert_manager_is_like_that_of_the_chart(reader: Reader) 
         *request["spec"]["usages"],
     ):
         assert text in chart
-    reader.saw((ROOT / "deploy/kubernetes.yaml").read_text())

@@ -20,21 +20,20 @@ OTHER_SECRET = "troubleshooting.md#the-cluster-secrets-differ"
 def paste(site: Site, reader: Reader, block: str, host: Host) -> str:
     """Paste a block, with the site's server in place of ticketingd."""
     pasted = re.sub(f"{TICKETINGD}(?! environment)", site.program, reader.use(block))
-    return reader.saw(host.run(pasted))
+    return host.run(pasted)
 
 
-def edit(reader: Reader, host: Host, **settings: object) -> None:
+def edit(host: Host, **settings: object) -> None:
     for name, value in settings.items():
         host.run(f"sed -i '/^TICKETING_{name.upper()}=/s/=.*/={value}/' {SETTINGS}")
-    reader.saw(host.run(f"ls {SETTINGS}; cat {SETTINGS}; ls certs/ca.key || :"))
 
 
-def new_client(site: Site, reader: Reader, source: Host) -> Host:
+def new_client(site: Site, source: Host) -> Host:
     """Return a host that has only the two files that a client needs."""
     client = site.connect()
     for name in ("secrets/secret", "secrets/ca.pem"):
         source.copy(name, client)
-    reader.saw(source.run("ls certs/ca.key"))
+    source.run("test -s certs/ca.key")
     return client
 
 
@@ -54,10 +53,10 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
     paste(site, reader, make, server)
     server.run(f"sed -i '/^# Cluster/,$d' {SETTINGS}")
     # A shorter pause stands in for the default lease.
-    edit(reader, server, restart_grace="2s")
+    edit(server, restart_grace="2s")
     paste(site, reader, start, server)
     assert server.runs_ticketingd() == (site.program == TICKETINGD)
-    client = new_client(site, reader, server)
+    client = new_client(site, server)
     printed = reader.run(*reader.blocks("server.md#check-the-server"), client)
     assert re.search(r"I hold orders/42 with token \d+", printed)
     assert "took and released" in printed
@@ -66,14 +65,13 @@ def test_one_server_is_set_up_and_backed_up(site: Site, reader: Reader) -> None:
 
     limits = paste(site, reader, *reader.blocks("server.md#memory"), server)
     assert re.search(r"(?m)^max-held-keys +\d+ +max-memory", limits)
-    reader.saw(server.run("ticketingd --help"))
     server.set(max_held_keys="1")
     server.run("systemctl restart ticketing")
     client.profile = reader.blocks("server.md#check-the-server")[0].partition("ticketing run")[0]
     client.run("ticketing acquire first")
     client.run("ticketing acquire --no-wait second", code=69)
-    assert re.search(r'result="overloaded"\S* [1-9]', reader.get(server, "/metrics"))
-    assert re.search(r"(?m)^ticketing_wal_room_bytes [1-9]", reader.get(server, "/metrics"))
+    assert re.search(r'result="overloaded"\S* [1-9]', server.page("/metrics"))
+    assert re.search(r"(?m)^ticketing_wal_room_bytes [1-9]", server.page("/metrics"))
 
 
 @on_both_servers
@@ -92,12 +90,11 @@ def test_a_cluster_is_set_up_checked_backed_up_and_restored(site: Site, reader: 
     a.copy("secrets", b, c)
     (start,) = reader.blocks(START)
     for slot, host in enumerate(hosts):
-        edit(reader, host, slot=slot, restart_grace="2s")
+        edit(host, slot=slot, restart_grace="2s")
         paste(site, reader, start, host)
         assert host.runs_ticketingd() == (site.program == TICKETINGD)
-    reader.understands("30s")
     reader.run("sysctl net.ipv4.tcp_congestion_control", a)
-    client = new_client(site, reader, a)
+    client = new_client(site, a)
     (check,) = reader.blocks(CHECK)
 
     def first_token() -> int:
@@ -123,12 +120,12 @@ def test_the_slips_with_a_certificate_are_named_and_mended(site: Site, reader: R
     server = site.single()
     server.variables["TICKETING_SECRET_FILE"] = "secrets/secret"
     server.variables["TICKETING_URL"] = "ticketings://127.0.0.1:5225"
-    reader.run("ticketing check", server, code=69)
+    assert "unable to get local issuer certificate" in server.run("ticketing check", code=69)
     (trust,) = reader.blocks(UNTRUSTED)
     reader.run(trust, server)
 
     server.variables["TICKETING_URL"] = "ticketings://localhost:5225"
-    reader.run(trust, server, code=69)
+    assert "Hostname mismatch" in reader.run(trust, server, code=69)
     names = reader.run(*reader.blocks(OTHER_NAME), server)
     assert "127.0.0.1" in names
     assert "localhost" not in names
@@ -148,11 +145,11 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
         host.run("systemctl start ticketing")
     for host in hosts:
         eventually(
-            lambda host=host: "different cluster secrets" in reader.get(host, "/readyz"),
+            lambda host=host: "different cluster secrets" in host.page("/readyz"),
             "it is named",
         )
         assert "unreachable" not in host.get("/readyz")
-        eventually(lambda host=host: "peer_refused" in reader.saw(host.log), "it is logged")
+        eventually(lambda host=host: "peer_refused" in host.log, "it is logged")
     compare, load = reader.blocks(OTHER_SECRET)
     assert len({reader.run(compare, host) for host in hosts}) == 2
 
@@ -169,19 +166,17 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
 @follows("ports.md", "ports.md#signals-and-the-ready-file", "ports.md#exit-codes")
 def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Reader) -> None:
     node = site.add(0)
-    if site.program == TICKETINGD:
-        reader.understands("listen-v3", REFERENCE)
-    else:
+    if site.program == REFERENCE:
         node.set(listen_v3="127.0.0.1:5226")
     node.run("systemctl start ticketing")
     ready = dict(line.split("=", 1) for line in node.run("cat /var/lib/service/ready").splitlines())
     ports = {"listen": 5225, "peer": 5227, "http-listen": 5228, "admin-listen": 5229}
     assert {name: int(ready[name].rpartition(":")[2]) for name in ports} == ports
-    reader.saw(" ".join(ready))
-    reader.understands("name=value")
+    assert {"url", "slot", "mode", "pid"} <= set(ready)
+    assert ("listen-v3" in ready) == (site.program == REFERENCE)
     node.run(site.program, code=3)
     node.run(f"{site.program} --listen nonsense", code=2)
-    reader.admin(node, "nonsense", code=2)
+    node.admin("nonsense", code=2)
     node.run("systemctl stop ticketing")
     assert node.exit_code() == 0
-    reader.saw(node.run("cat /var/lib/service/unit"))
+    assert "RestartPreventExitStatus=2 4" in node.run("cat /var/lib/service/unit")

@@ -40,7 +40,7 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     def expect(*words: str) -> None:
         def find() -> bool:
             printed = "".join(host.attempt(reader.use(search)).stdout for host in hosts)
-            lines = reader.saw(printed).splitlines()
+            lines = printed.splitlines()
             wanted = (*words, f" peer={office.address}:")
             return any(all(word in f"{line} " for word in wanted) for line in lines)
 
@@ -48,17 +48,18 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
 
     start_job(office, "slow-job", "orders/1")
     office.run("ticketing run orders/1 -- true > patient.log 2>&1 &")
-    eventually(lambda: "orders/1" in reader.admin(site.leader(), "waiters"), "a client waits")
+    eventually(lambda: "orders/1" in site.leader().admin("waiters"), "a client waits")
     office.run("ticketing run --wait 2s orders/1 -- true", code=75)
-    expect(" waiter_gave_up keys=orders/1 ", " label=slow-job;")
+    expect(" waiter_gave_up keys=orders/1 ", " label=slow-job;", " reason=timed_out ")
     office.run("touch slow-job.done")
     expect(" slow_hold keys=orders/1 ", " label=slow-job;", " reason=released ")
+    expect(" slow_hold ", " token=", " held_s=", " client_id=")
 
     for name in ("first", "second"):
         start_job(office, name, "pool", "limit=2")
     office.run("ticketing run --wait 2s --limit 2 pool -- true", code=75)
     expect(" waiter_gave_up keys=pool ", " label=first;")
-    assert "second" in reader.admin(site.leader(), "tickets --key pool")
+    assert "second" in site.leader().admin("tickets --key pool")
 
     for name, signal in (("killed", "KILL"), ("stopped", "STOP")):
         start_job(office, name, f"orders/{name}", "lease=15, auto_extend=True")
@@ -67,5 +68,3 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     assert prometheus.expect("TicketingLeasesRunOut")["runbook_url"].endswith("#leases-run-out")
     expect(" lease_over keys=orders/killed ", " label=killed;", " disconnected=eof ")
     expect(" lease_over keys=orders/stopped ", " label=stopped;", " disconnected=idle_timeout ")
-    # The tests named test_slow_holds.py in server/tests have the other reasons, and the rest.
-    reader.understands("operator", "other_client", "cancelled", "repeats", "--log-slow-holds 0")

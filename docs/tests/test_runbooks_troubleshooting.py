@@ -14,7 +14,6 @@ from runbooks import (
     sections,
 )
 
-from tools.builds.environments import ROOT
 from tools.release.source import REPOSITORY
 
 PAGE = "troubleshooting.md"
@@ -60,16 +59,15 @@ def test_the_table_of_symptoms_links_to_every_entry() -> None:
 )
 def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
-    # deploy/tests/test_alerts.py makes alerts fire.
-    reader.saw(" ".join(rules()))
     reader.run("ticketing check", site.office)
-    reader.get(a, "/metrics")
-    reader.understands("ticketing_wal_fsync_duration_seconds")
-    assert "\nticketing_wal_fsync_duration_seconds_bucket" in a.get("/metrics")
+    metrics = a.get("/metrics")
+    assert "\nticketing_wal_fsync_duration_seconds_bucket" in metrics
+    assert "\nticketing_loop_lag_seconds " in metrics
+    assert "\nprocess_cpu_seconds_total " in metrics
 
     b.crash()
     c.crash()
-    eventually(lambda: "majority" in reader.get(a, "/readyz"), "the page gives the reason")
+    eventually(lambda: "majority" in a.page("/readyz"), "the page gives the reason")
     eventually(lambda: "peer_unreachable" in a.log, "the log names the missing nodes")
     assert 'ticketing_raft_peer_up{peer="1"} 0' in a.get("/metrics")
     site.office.run("ticketing check", code=69)
@@ -85,9 +83,8 @@ def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> Non
     c.run("systemctl start ticketing")
     eventually(lambda: "peer_dns" in a.log + b.log + c.log, "the log names DNS")
     site.publish_names()
-    reader.understands("/etc/resolv.conf", "/etc/hosts")
     c.wait_until_ready()
-    reader.saw(a.log + b.log + c.log)
+    assert "leader_changed" in a.log + b.log + c.log
 
 
 @on_both_servers
@@ -114,15 +111,14 @@ def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None
     server.run("systemctl stop ticketing")
     assert server.exit_code() == 0
     server.run("systemctl start ticketing")
-    reader.saw(" ".join(rules()))
 
     reader.run(f"TICKETING_URL=ticketings://{server.name}:5225 ticketing ping", office)
-    reader.understands("ticketings://")
     plain = f"unset TICKETING_CA_FILE; TICKETING_URL=ticketing://{server.name}:5225 ticketing check"
-    reader.run(plain, office, code=69)
+    assert "no greeting" in office.run(plain, code=69)
     (key_type,) = reader.blocks(f"{PAGE}#a-crowd-returns-over-tls")
-    reader.run(key_type, server)
+    assert "id-ecPublicKey" in reader.run(key_type, server)
     office.run("echo a-wrong-secret > wrong; TICKETING_SECRET_FILE=wrong ticketing ping", code=77)
+    eventually(lambda: "auth_failed" in server.log, "the log has the refusal")
 
     site.take("short", "--lease 1s")
     eventually(lambda: re.search("lease_over.*short", server.log), "the log names the key")
@@ -132,19 +128,11 @@ def test_a_server_shows_what_the_entries_say(site: Site, reader: Reader) -> None
     # The holder of "newer" has disconnected, and no secret has a prefix, so only the job counts.
     named = "limit_reached.*held_keys.*top_secret=default top_count=1"
     eventually(lambda: re.search(named, server.log), "the log names the limit and the secret")
-    *_, oldest, _ = reader.admin(server, "tickets").splitlines()
+    *_, oldest, _ = server.admin("tickets").splitlines()
     assert office.address in oldest
-    reader.admin(server, f"force-release job {oldest.split()[0]}")
+    server.admin(f"force-release job {oldest.split()[0]}")
     site.take("job")
-    reader.saw((ROOT / "deploy/systemd/ticketing.service").read_text())
 
-    # Only a large table's snapshot is made in the background, so this checks just the name.
-    for driver in ("src/ticketing_server/driver/*.py", "engine/ticketingd/src/driver/**/*.rs"):
-        assert any('"snapshot_failed"' in it.read_text() for it in ROOT.glob(f"server/{driver}"))
-    reader.understands("snapshot_failed")
-    # ticketingd's test_few_descriptors.py and test_few_threads.py cause these in both servers.
-    reader.understands("Too many open files", "TasksMax")
-    reader.get(server, "/metrics")
+    assert "\nticketing_limit{" in server.get("/metrics")
     server.run("rm -r /var/lib/ticketing")
-    eventually(lambda: "deleted" in reader.get(server, "/readyz"), "the page gives the reason")
-    reader.saw(server.log)
+    eventually(lambda: "deleted" in server.page("/readyz"), "the page gives the reason")

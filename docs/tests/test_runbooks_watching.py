@@ -26,13 +26,12 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     leader = site.leader()
     eventually(lambda: leader.status()["waiters"], "a client waits")
     assert "leader" in reader.run(*reader.blocks("admin.md"), leader)
-    assert str(token) in reader.admin(leader, "tickets --key held --limit 1 --after 1")
-    assert str(token) in reader.admin(leader, r"tickets --key 'hel\x64'")
-    reader.understands(r"\xNN")
-    assert len(json.loads(reader.admin(leader, "--json waiters --all"))["waiters"]) == 1
-    (ticket,) = json.loads(reader.admin(leader, "--json tickets"))["tickets"]
+    assert str(token) in leader.admin("tickets --key held --limit 1 --after 1")
+    assert str(token) in leader.admin(r"tickets --key 'hel\x64'")
+    assert len(json.loads(leader.admin("--json waiters --all"))["waiters"]) == 1
+    (ticket,) = json.loads(leader.admin("--json tickets"))["tickets"]
     assert ticket["last_name"], "the command that acquired it has ended"
-    reader.admin(leader, f"force-release held {token} --reason hangs")
+    leader.admin(f"force-release held {token} --reason hangs")
     eventually((site.office.home / "next").read_text, "the waiter gets the key")
     assert "hangs" in leader.log
     leader.admin(f"force-release held {token}", code=6)
@@ -44,14 +43,14 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     site.take("billing/1")
 
     slot = (hosts.index(leader) + 1) % 3
-    reader.admin(leader, f"transfer --to {slot}")
+    leader.admin(f"transfer --to {slot}")
     eventually(lambda: site.leader() is hosts[slot], "the other node leads")
     status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketingd admin status"
     reader.run(f"TICKETING_ADMIN_ADDRESS=127.0.0.1:5229 {status}", leader)
-    reader.admin(leader, "drain")
+    leader.admin("drain")
     assert leader.exit_code() == 0
     leader.admin("status", code=3)
-    reader.admin(leader, "--help")
+    leader.admin("--help")
     reader.run("ticketing-admin --help; ticketing-server --version", leader)
 
 
@@ -65,7 +64,7 @@ def test_the_console_ends_a_ticket(site: Site, reader: Reader) -> None:
     assert f"-L 5228:127.0.0.1:5228 {host.name}" in tunnel
     assert "<html" in host.get("/")
     assert json.loads(host.get("/console/overview"))
-    reader.saw(host.run("cat /etc/ticketing/environment; systemctl stop ticketing"))
+    host.run("systemctl stop ticketing")
 
     (start,) = reader.blocks("console.md#actions")
     host.run(f"( {reader.use(start).replace(TICKETINGD, site.program)}) > log 2>&1 &")
@@ -95,10 +94,9 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server, office = site.single(), site.office
     site.take("'a \"b\\'", "--shared")
     for path in ("/healthz", "/readyz", "/readyz?wait_for_peers_s=40", "/status"):
-        reader.get(server, path)
-    assert ("<html" in server.get(reader.saw("/"))) == (site.program != TICKETINGD)
-    assert "\nprocess_open_fds " in reader.get(server, "/metrics")
-    reader.understands("process_…")
+        server.page(path)
+    assert ("<html" in server.get("/")) == (site.program != TICKETINGD)
+    assert "\nprocess_open_fds " in server.page("/metrics")
 
     def code(curl: str, path: str) -> str:
         return office.run(f"{curl} -so /dev/null -w '%{{http_code}}' {path}")
@@ -110,12 +108,13 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     reader.run("curl --fail --silent http://localhost:5228/status", server)
     reader.run("! curl --fail -H 'X-Forwarded-For: 192.0.2.9' http://localhost:5228/status", server)
 
-    token = server.status()["tickets_listed"][0]["token"]
+    status = server.status()
+    ticket = status["tickets_listed"][0]
+    assert {"table_version", "grants_paused", "not_ready", "all_listed"} <= set(status)
+    assert {"limit", "shared", "connected", "label", "last_label"} <= set(ticket)
+    token = ticket["token"]
     server.admin(rf"force-release 'a \x22b\x5c' {token}")
     eventually(lambda: r'"a \x22b\x5c"' in server.log, "the log escapes the key")
-    reader.understands('"', "\\", r"\xNN")
-    # deploy/machines has a real journal.
-    reader.understands("journalctl -u ticketing -p warning")
 
     server.set(data_dir="", restart_grace="0")
     server.run("systemctl restart ticketing")
@@ -126,7 +125,6 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
         server.run("systemctl restart ticketing")
         assert server.status()["tickets"] == 0
         assert "<html" in server.get("/")
-    reader.understands(TICKETINGD)
 
 
 @follows("logs.md#warnings-about-safety")
@@ -157,8 +155,6 @@ def test_the_log_has_the_warnings_about_safety(site: Site, reader: Reader) -> No
     site.office.attempt(f"ticketing extend {token}:held")
     eventually(lambda: any("grace_too_short" in each.log for each in hosts), "a node warns")
     site.restore_beside(hosts[2])
-    reader.saw("".join(each.log for each in hosts))
-    # test_runbooks_both_servers.py has a cluster with both servers.
-    reader.understands("version_3_peer", "ticketingd")
-    # ticketingd's test_disk_space.py makes a leader's log unreadable.
-    reader.understands("log_unreadable")
+    logs = "".join(each.log for each in hosts)
+    for event in ("new_data_dir", "cluster_founded", "snapshot_damaged"):
+        assert event in logs

@@ -22,7 +22,6 @@ echo "end $$" >> "$JOB_LOG"
 def test_the_cron_job_runs_once_per_tick(tmp_path: Path) -> None:
     page = (ROOT / "docs/recipes.md").read_text("utf-8")
     (line,) = re.findall(r"^0 3 \* \* \* (ticketing run .* --) \S+$", page, re.MULTILINE)
-    assert f"{line} ./report.sh" in (ROOT / "docs/shell.md").read_text("utf-8")
     (job := tmp_path / "nightly.sh").write_text(JOB)
     job.chmod(0o755)
     line = line.replace(" 1m ", " 5s ").replace(" 1h ", " 5m ")

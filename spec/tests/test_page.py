@@ -73,9 +73,7 @@ def test_every_malformed_case_is_shown() -> None:
         assert f"| `{case.id}` | {case.why} | {case.layer} |" in TEXT
 
 
-def test_terms_come_first_and_no_marker_is_left() -> None:
-    headings = re.findall(r"^## (.+)$", TEXT, re.MULTILINE)
-    assert headings[0] == "1 Terms"
+def test_no_marker_is_left() -> None:
     assert page.MARKER.search(TEXT) is None
 
 

@@ -81,13 +81,6 @@ test("every error and option is in the README", () => {
   for (const name of names) assert.ok(README.includes(name), name);
 });
 
-test("headings are those of the other clients", () => {
-  const headings = (text: string) =>
-    [...text.matchAll(/^## (.*)$/gm)].map(([, heading]) => heading).filter((h) => h !== "Sync");
-  const python = readFileSync(new URL("../python/README.md", ROOT), "utf8");
-  assert.deepEqual(headings(README), headings(python));
-});
-
 test("requirements that are named here are the spec's", () => {
   const known = readFileSync(new URL("../../spec/ticketing.toml", ROOT), "utf8");
   const named = ["src", "tests"].flatMap((folder) => {

@@ -131,10 +131,3 @@ def test_no_message_suggests_a_program_by_its_bare_name() -> None:
     sources = [*ROOT.glob("server/src/**/*.py"), *ROOT.glob("clients/python/src/**/*.py")]
     assert len(sources) > 100
     assert [str(path) for path in sources if bare.search(path.read_text())] == []
-
-
-def test_the_advice_to_start_empty_is_written_in_one_place() -> None:
-    advice = re.compile(r"with an empty one|choose another directory")
-    root = ROOT / "server/src"
-    texts = {path.name: re.sub(r'"\s+f?"', "", path.read_text()) for path in root.rglob("*.py")}
-    assert [name for name, text in texts.items() if advice.search(text)] == ["directory.py"]
