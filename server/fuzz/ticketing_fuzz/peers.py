@@ -137,7 +137,7 @@ class _Host:
     def met_other_cluster(self, hello: Hello) -> None:
         """Ignore the event."""
 
-    def peer_event(self, name: str, fields: dict[str, object], text: str) -> None:
+    def peer_event(self, level: str, name: str, fields: dict[str, object], text: str) -> None:
         """Ignore the event."""
 
 

@@ -55,7 +55,8 @@ def new_authority(name: str, valid_for: timedelta) -> Credential:
 
 def load_authority(cert_path: Path, key_path: Path) -> Credential:
     """Read a certificate authority, raising ValueError if it can't be used."""
-    chain, private = _read(cert_path), _read(key_path)
+    chain = _read(cert_path)
+    private = _read(key_path)
     try:
         blocks = pem.tidy(chain, is_chain=False)
         certificate = x509.load_pem_x509_certificate(b"".join(blocks))

@@ -150,7 +150,8 @@ def _lock_table(running: Service) -> str:
 
 def _try_it(running: Service) -> list[tuple[str, str]]:
     """Return the rows with a command that takes a lock, if such a command is known."""
-    settings, client = running.settings, hints.client()
+    settings = running.settings
+    client = hints.client()
     url: str | None = client_url(running)
     if running.tls is not None:
         # Only the operator knows which authority and host name the certificate needs.

@@ -21,8 +21,10 @@ from typing import NoReturn
 from ticketing_server.settings import hints
 from ticketing_server.settings.as_written import trimmed, unexpanded
 
-AUTHORITY_DAYS, CERTIFICATE_DAYS = 3_650, 730
-_AUTHORITY, _ISSUED = ("ca.pem", "ca.key"), ("server.pem", "server.key", "client.pem", "client.key")
+AUTHORITY_DAYS = 3_650
+CERTIFICATE_DAYS = 730
+_AUTHORITY = ("ca.pem", "ca.key")
+_ISSUED = ("server.pem", "server.key", "client.pem", "client.key")
 _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_-]+)*\Z")
 _HOST_NAME_LENGTH_MAX = 253
 _CLIENT_PORT = 5225

@@ -36,7 +36,9 @@ from ticketing_server.settings.tls import TlsError, check_for_reload
 from ticketing_server.settings.values import show_duration
 from ticketing_server.storage.directory import UnusableDirectory
 
-EXIT_DRAINED, EXIT_SETTINGS, EXIT_BIND = 0, 2, 3
+EXIT_DRAINED = 0
+EXIT_SETTINGS = 2
+EXIT_BIND = 3
 _START_AFTER_SIGNAL_S = 2.0
 """How long a server that is told to stop may take to finish starting first."""
 _SWITCH_INTERVAL_S = 0.00005
@@ -85,7 +87,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         level=settings.log_level,
         is_journal=logs_to_journal(),
     )
-    code, text = service.blame_shortage(*_serve(given, settings, make_loop, log, arguments.check))
+    code, text = _serve(given, settings, make_loop, log, arguments.check)
+    code, text = service.reclassify_shortage(code, text)
     if text:
         writer.write(with_priority("error", f"ticketing-server: {text}\n"))
     if not writer.close():
@@ -172,7 +175,7 @@ def _open_standard_streams() -> None:
 
 
 def _refuse(error: Exception) -> int:
-    code, text = service.blame_shortage(EXIT_SETTINGS, str(error))
+    code, text = service.reclassify_shortage(EXIT_SETTINGS, str(error))
     _say(f"ticketing-server: {text}")
     return code
 

@@ -141,8 +141,9 @@ class Reloader:
             names = tuple(secret.name for secret in found.secrets)
             self.log.always("warning", "reloaded_in_part", {"what": "secrets", "names": names})
             return
-        for problem in access.without_rule(secrets, found.rules) if found.rules else ():
-            self.log.always("error", "settings", text=problem)
+        if found.rules:
+            for problem in access.without_rule(secrets, found.rules):
+                self.log.always("error", "settings", text=problem)
         for warning in access.without_secret(secrets, found.rules):
             self.log.always("warning", "settings", text=warning)
         self._log_secrets("secrets", secrets)

@@ -103,7 +103,7 @@ class SecretFile(Generic[_Value]):
     def reload(self) -> None:
         """Load the file as it is."""
         if self._is_file:
-            self._handle(self._look())
+            self._handle(self._read_current())
 
     async def poll(self) -> None:
         """Load the file if it has changed, but is the same as at the previous poll.
@@ -112,19 +112,20 @@ class SecretFile(Generic[_Value]):
         """
         if not self._is_file:
             return
-        found = await in_thread("watch", self._look)
+        found = await in_thread("watch", self._read_current)
         if found == self._polled and found != self._handled:
             self._handle(found)
         self._polled = found
 
-    def _look(self) -> _Value | _Failure:
+    def _read_current(self) -> _Value | _Failure:
         try:
             return _read(self._path, self._read)
         except _Unusable as error:
             return _Failure(str(error))
 
     def _handle(self, found: _Value | _Failure) -> None:
-        self._handled, self._polled = found, None
+        self._handled = found
+        self._polled = None
         if isinstance(found, _Failure):
             self._failed(found.reason)
         else:
@@ -187,7 +188,11 @@ class AccessFiles:
                 use(found)
 
         path = self._access_file or self._secret_file
-        return [] if path is None else [_Pair(path, self._look, self._in_use, remember, failed)]
+        return (
+            []
+            if path is None
+            else [_Pair(path, self._read_current, self._in_use, remember, failed)]
+        )
 
     def failing(self) -> dict[str, bool]:
         """Return whether each of the watched files fails to load, by the name of its setting."""
@@ -216,12 +221,14 @@ class AccessFiles:
 
         return checked, remember
 
-    def _look(self, path: Path) -> Access:
+    def _read_current(self, path: Path) -> Access:
         in_use = self._in_use
         try:
-            secrets, failure = self._secrets(), ""
+            secrets = self._secrets()
+            failure = ""
         except _Unusable as error:
-            secrets, failure = in_use.secrets, str(error)
+            secrets = in_use.secrets
+            failure = str(error)
         try:
             found = _read(path, lambda _: self._restricted(secrets))
         except _Unusable as error:
@@ -242,7 +249,8 @@ class AccessFiles:
 
     def _next(self) -> tuple[Secret, ...]:
         """Return the secrets that are about to be loaded. One file may serve two settings."""
-        secrets, rules = self._in_use.secrets, self._in_use.rules
+        secrets = self._in_use.secrets
+        rules = self._in_use.rules
         with suppress(ValueError):
             secrets = self._secrets()
         with suppress(ValueError):

@@ -103,7 +103,7 @@ class Service:
         guard(self.server, self._on_broken_state, ["end_turn"])
         if self.driver is not None:
             guard(self.driver.node, self._on_broken_state)
-            guard(self.driver, self._on_broken_state, self.driver.KEEPS_PROMISES)
+            guard(self.driver, self._on_broken_state, self.driver.FAIL_STOP_METHODS)
         self.http_addresses: tuple[Address, ...] = ()
         self.peer_addresses: tuple[Address, ...] = ()
         self._started_s = time.monotonic()
@@ -299,9 +299,9 @@ class Service:
         return bound
 
     def _make_host(self) -> Host:
-        keeper = None
+        node = None
         if self.driver is not None:
-            keeper = DriverKeeper(self.driver, is_alone=self.settings.cluster is None)
+            node = DriverKeeper(self.driver, is_alone=self.settings.cluster is None)
         return Host(
             dispatcher=self.server.dispatcher,
             counters=Costly(self.server.dispatcher.counters),
@@ -311,7 +311,7 @@ class Service:
             ask_stop=self.stop_asked.set,
             is_ready=lambda: not self.state.not_ready(),
             uptime_s=lambda: time.monotonic() - self._started_s,
-            keeper=keeper,
+            node=node,
         )
 
     def _make_admin(self) -> AdminServer | None:

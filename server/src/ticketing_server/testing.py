@@ -108,7 +108,9 @@ class _TestServer:
 
         If the server listens on several TCP addresses, this is the first.
         """
-        return _host_and_port(next(a for a in self.values("listen") if a[:5] != "unix:"))
+        return _host_and_port(
+            next(text for text in self.values("listen") if not text.startswith("unix:"))
+        )
 
     @property
     def v3_address(self) -> tuple[str, int]:
@@ -116,7 +118,9 @@ class _TestServer:
 
         If the server listens on several TCP addresses, this is the first.
         """
-        return _host_and_port(next(a for a in self.values("listen-v3") if a[:5] != "unix:"))
+        return _host_and_port(
+            next(text for text in self.values("listen-v3") if not text.startswith("unix:"))
+        )
 
     @property
     def http_url(self) -> str:
@@ -183,7 +187,8 @@ class ServerThread(_TestServer):
 
         The function receives the running `Service` as its argument.
         """
-        service, loop = self._service, self._loop
+        service = self._service
+        loop = self._loop
         if service is None or loop is None:
             raise RuntimeError("the server was not started")
 

@@ -43,6 +43,7 @@ class Node:
         self.messages: list[PeerMessage] = []
         self.files: list[tuple[InstallSnapshot, bytes]] = []
         self.events: list[str] = []
+        self.levels: dict[str, str] = {}
         settings = PeerSettings(self.node_id, slot, addresses)
         self.peers = Peers(settings, PeerKeys((SECRET,), **tls), self)
 
@@ -58,8 +59,9 @@ class Node:
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         self.files.append((message, file))
 
-    def peer_event(self, name: str, fields: dict[str, object], text: str) -> None:
+    def peer_event(self, level: str, name: str, fields: dict[str, object], text: str) -> None:
         self.events.append(text)
+        self.levels[name] = level
 
     peer_up = peer_down = receiving = lambda self, _: None
 
@@ -101,6 +103,24 @@ def test_messages_of_a_channel_keep_their_order_and_large_ones_arrive() -> None:
                 one.peers.send(append)
             await eventually_async(lambda: len(two.messages) == 20)
             assert two.messages == appends
+
+    run(test)
+
+
+def test_each_event_comes_with_its_log_level() -> None:
+    async def test() -> None:
+        async with nodes() as (one, two), AsyncExitStack() as stack:
+            await eventually_async(lambda: bool(two.peers.up()))
+            assert two.levels["peer_up"] == "info"
+
+            copy = Node(one.slot, one.peers.settings.addresses, {})
+            await copy.peers.start([])
+            stack.push_async_callback(copy.peers.stop)
+            await eventually_async(lambda: "peer_refused" in two.levels)
+            assert two.levels["peer_refused"] == "error"
+
+            two.peers.disconnect(one.node_id, "the test is over")
+            assert two.levels["peer_down"] == "warning"
 
     run(test)
 
@@ -171,7 +191,7 @@ def test_a_link_that_breaks_at_each_large_packet_is_back_before_an_election(
     peers.loop, peers._dial = SimpleNamespace(time=lambda: now_s[0]), dial
     monkeypatch.setattr(transport.asyncio, "sleep", sleep)
     with pytest.raises(EOFError):
-        asyncio.run(peers._dial_on(1))
+        asyncio.run(peers._dial_loop(1))
     assert paused_s == pauses_s
 
 

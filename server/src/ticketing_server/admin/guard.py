@@ -60,7 +60,8 @@ class Guard:
         return b",".join(identity.get("x509_common_name", ())).decode("utf-8", "backslashreplace")
 
     def _match(self, given: bytes) -> str:
-        digest, found = sha256(given).digest(), ""
+        digest = sha256(given).digest()
+        found = ""
         for name, wanted in self._secrets:
             if compare_digest(digest, wanted):
                 found = name

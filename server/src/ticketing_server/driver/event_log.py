@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Coroutine, Iterator
+from typing import NamedTuple
 
 from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.logger import Logger, Value
@@ -43,6 +44,11 @@ _TEXTS = {
 }
 
 
+class _CachedUsage(NamedTuple):
+    expires_s: float
+    fields: dict[str, Value]
+
+
 class TopSecrets:
     """Names the secret that uses the most of a resource, for the `limit_reached` lines."""
 
@@ -57,7 +63,7 @@ class TopSecrets:
         self._usage = usage
         self._run = run
         self._walker = Walker()
-        self._known: dict[str, tuple[float, dict[str, Value]]] = {}
+        self._known: dict[str, _CachedUsage] = {}
         """For each resource, when to count again, and the fields until then."""
 
     def fields(self, line: dict[str, Value], now_s: float) -> dict[str, Value]:
@@ -66,21 +72,23 @@ class TopSecrets:
         If the count needs more than one step, there are none, and another line follows.
         """
         resource = str(line["resource"])
-        if resource not in self._known or now_s >= self._known[resource][0]:
+        if resource not in self._known or now_s >= self._known[resource].expires_s:
             walk = self._usage(resource)
             if (usage := next(walk)) is not None:
-                self._known[resource] = (now_s + USAGE_FRESH_S, _top(usage))
+                self._known[resource] = _CachedUsage(now_s + USAGE_FRESH_S, _top(usage))
             else:
-                self._known[resource] = (float("inf"), {})
+                self._known[resource] = _CachedUsage(float("inf"), {})
                 self._run(self._finish(resource, walk, line, now_s))
-        return self._known[resource][1]
+        return self._known[resource].fields
 
     async def _finish(
         self, resource: str, walk: Iterator[Usage | None], line: dict[str, Value], began_s: float
     ) -> None:
         fields = _top(await self._walker.finish(walk))
         now_s = time.monotonic()
-        self._known[resource] = (now_s + max(USAGE_FRESH_S, 10 * (now_s - began_s)), fields)
+        self._known[resource] = _CachedUsage(
+            now_s + max(USAGE_FRESH_S, 10 * (now_s - began_s)), fields
+        )
         if fields:
             self._log.always("warning", "limit_reached", line | fields)
 

@@ -31,13 +31,20 @@ text."""
 
 
 def too_far(peers: Peers, status: ClusterStatus, raft: Raft) -> str:
-    """Return a reason if the distance between the nodes stops grants, otherwise ""."""
-    timing, extra_ns = raft.timing, raft.timer.extra_ns
+    """Return a reason if the distance between the nodes stops grants, otherwise "".
+
+    A round trip to a quorum must fit into the leader lease. On a slow network, the lease grows by
+    the timeout extension (`extra_ns`), up to `extra_max_ns`.
+    """
+    timing = raft.timing
+    extra_ns = raft.timer.extra_ns
     if status.leader_slot is None:
-        delay_ns, who = peers.to_majority_ns(status.slot), "this node"
+        delay_ns = peers.to_majority_ns(status.slot)
+        who = "this node"
         is_too_far = delay_ns > timing.round_trip_max_ns + timing.extra_max_ns
     else:
-        delay_ns, who = peers.to_majority_ns(status.leader_slot), "the leader"
+        delay_ns = peers.to_majority_ns(status.leader_slot)
+        who = "the leader"
         is_too_far = delay_ns >= timing.confirmed_for_ns + extra_ns and status.role != LEADER
     if not is_too_far:
         return ""
@@ -62,7 +69,8 @@ class NetworkHealth:
         self._skewed: dict[int, int] = {}
         """For each slot, how many checks in a row have found its clock to be far off."""
         self._warned_ns: dict[tuple[str, int, bool], int] = {}
-        self._gave_way_ns: int | None = None
+        """When each warning was last logged, by its kind, its slot and whether it is severe."""
+        self._stepped_down_ns: int | None = None
 
     def check(self, peers: Peers, now_ns: int) -> None:
         """Log what is wrong, and repeat it once a minute. Call this about once a second."""
@@ -78,11 +86,11 @@ class NetworkHealth:
             if cut_off is not None and self._is_due(("cut off", cut_off, True), now_ns):
                 text = f"slot {cut_off} answers heartbeats, but receives no log entries; {_MTU}"
                 self._log("warning", "entries_not_received", {"slot": cut_off}, text)
-        if raft.setbacks.last_ns != self._gave_way_ns:
-            self._gave_way_ns = raft.setbacks.last_ns
-            self._log_giving_way(raft.setbacks.cause)
+        if raft.setbacks.last_ns != self._stepped_down_ns:
+            self._stepped_down_ns = raft.setbacks.last_ns
+            self._log_step_down(raft.setbacks.cause)
 
-    def _log_giving_way(self, cause: str) -> None:
+    def _log_step_down(self, cause: str) -> None:
         text = "this leader gave way, because a majority answered its heartbeats"
         if cause == UNDELIVERED:
             text = f"{text}, but received no log entries; {_MTU}"

@@ -50,6 +50,7 @@ from ticketing_server.table.reports import Histogram
 
 TRANSFER_S = 1.5
 """How long a leader that is shutting down waits for another node to take over."""
+_TRANSFER_POLL_S = 0.01
 SNAPSHOT_S = 120.0
 READ_AT_ONCE_BYTES = 256 * 1024
 """Snapshots up to this size are read on the event loop, which takes a few milliseconds."""
@@ -69,7 +70,7 @@ class NodeDriver:
     loop.
     """
 
-    KEEPS_PROMISES = (
+    FAIL_STOP_METHODS = (
         "after_turn",
         "message",
         "peer_down",
@@ -123,8 +124,10 @@ class NodeDriver:
         self._interpreter = Interpreter(self)
         self._making_since_s: float | None = None
         self._announced_identity = (self.node.cluster_id, self.node.is_empty)
-        self._led: tuple[int, str, int | None] = (0, "", None)
+        self._leadership: tuple[int, str, int | None] = (0, "", None)
+        """The term, the role and the leader after the previous turn."""
         self._last_leader: tuple[int, int] = (0, 0)
+        """The term and the node id of the last leader that `leader_changes` has counted."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._snapshot_waiters = SnapshotWaiters()
         self._has_ended = threading.Event()
@@ -132,7 +135,7 @@ class NodeDriver:
         """The size of the log on disk. It is updated every few seconds."""
         self._space = Space(self._directory.free_bytes)
         self._store.room = self._space.for_segment
-        self._disk_room_bytes = self._space.left()
+        self._disk_free_bytes = self._space.left()
 
     # Starting and stopping
 
@@ -157,7 +160,7 @@ class NodeDriver:
         threading.Thread(target=self._measure, name="wal-size", daemon=True).start()
         cluster = self.settings.cluster
         if cluster is not None and keys is not None:
-            place = PeerSettings(
+            peer_settings = PeerSettings(
                 self._identity.node_id,
                 cluster.slot,
                 cluster.peers,
@@ -165,7 +168,7 @@ class NodeDriver:
                 serves_version_3=bool(self.settings.listen_v3),
                 protection=protection(self.settings),
             )
-            self.peers = Peers(place, keys, self)
+            self.peers = Peers(peer_settings, keys, self)
             await self.peers.start(bound)
             self.health.peers = self.peers
         self._run(self.health.run())
@@ -177,16 +180,16 @@ class NodeDriver:
 
     async def hand_over(self) -> None:
         """If this node is the leader, transfer leadership, waiting up to `TRANSFER_S` seconds."""
-        if self.peers is None or self.node.cluster_status().role != "leader":
+        if self.peers is None or self.node.cluster_status().role != LEADER:
             return
         self._begin_turn()
         if not self.node.transfer(None, clock_ns()):
             return
         give_up_s = self._loop.time() + TRANSFER_S
         while self._loop.time() < give_up_s:
-            await asyncio.sleep(0.01)
+            await asyncio.sleep(_TRANSFER_POLL_S)
             status = self.node.cluster_status()
-            if status.role != "leader" and status.leader_slot is not None:
+            if status.role != LEADER and status.leader_slot is not None:
                 return
 
     async def stop(self) -> None:
@@ -230,8 +233,9 @@ class NodeDriver:
     def after_turn(self) -> bool:
         """Note what the last turn has changed, and return whether to read from clients."""
         raft = self.node.raft
-        if raft.term != self._led[0] or raft.role != self._led[1] or raft.leader != self._led[2]:
-            self._see_leader()
+        term, role, leader = self._leadership
+        if raft.term != term or raft.role != role or raft.leader != leader:
+            self._on_leadership_change()
         cluster_id, _ = self._announced_identity
         if not cluster_id:
             self._announce_identity()
@@ -276,10 +280,10 @@ class NodeDriver:
         """See `effects.NodeIo`."""
         self._fail(EXIT_DATA_DIR, reason)
 
-    def _see_leader(self) -> None:
+    def _on_leadership_change(self) -> None:
         """Count leader changes. Warn if this node is the new leader but can't grant tickets yet."""
         raft = self.node.raft
-        self._led = (raft.term, raft.role, raft.leader)
+        self._leadership = (raft.term, raft.role, raft.leader)
         leader = raft.node_id if raft.role == LEADER else raft.leader
         if leader is None or (raft.term, leader) == self._last_leader:
             return
@@ -295,7 +299,7 @@ class NodeDriver:
     @property
     def wal_room_bytes(self) -> int:
         """How much more the log may grow, by its limit and by the disk."""
-        return min(self.node.log_room.left, self._disk_room_bytes)
+        return min(self.node.log_room.left, self._disk_free_bytes)
 
     def _on_synced(self, number: int, took_s: float) -> None:
         self.fsyncs.add(int(took_s * 1e9))
@@ -360,12 +364,12 @@ class NodeDriver:
     def snapshot(self, message: InstallSnapshot, file: bytes) -> None:
         """See `PeerHost.snapshot`."""
         if len(file) > READ_AT_ONCE_BYTES and self.node.needs_snapshot(message):
-            self._run(self._read_and_take(message, file))
+            self._run(self._read_and_install(message, file))
         else:
             self._begin_turn()
             self.node.step_snapshot(message, file, clock_ns())
 
-    async def _read_and_take(self, message: InstallSnapshot, file: bytes) -> None:
+    async def _read_and_install(self, message: InstallSnapshot, file: bytes) -> None:
         """Read a large snapshot on another thread, so that this node can still send heartbeats."""
         read = None
         decode = partial(snapshot_file.read, file, type(self.node.table))
@@ -383,10 +387,9 @@ class NodeDriver:
         self._begin_turn()
         self.node.met_other_cluster(hello.peer_hello())
 
-    def peer_event(self, name: str, fields: dict[str, object], text: str) -> None:
+    def peer_event(self, level: str, name: str, fields: dict[str, object], text: str) -> None:
         """See `PeerHost.peer_event`."""
-        level = "info" if name == "peer_up" else "warning"
-        self._log("error" if fields.get("reason") == "double" else level, name, fields, text)
+        self._log(level, name, fields, text)
 
     def _announce_identity(self) -> None:
         identity = (self.node.cluster_id, self.node.is_empty)
@@ -444,7 +447,8 @@ class NodeDriver:
 
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         """See `effects.NodeIo`."""
-        begun_s, self._making_since_s = self._making_since_s or time.monotonic(), None
+        begun_s = self._making_since_s or time.monotonic()
+        self._making_since_s = None
         if self._writer is not None:
             done = partial(self._on_snapshot_written, snapshot, len(file), begun_s)
             self._writer.put_snapshot(snapshot, file, base_index, done)
@@ -510,11 +514,11 @@ class NodeDriver:
             self._snapshot_waiters.settle(RuntimeError(f"no snapshot was made: {error!r}"))
 
     def _measure(self) -> None:
-        """Periodically update `wal_bytes`, and the room on the disk.
+        """Periodically update `wal_bytes`, and the free space on the disk.
 
         This runs on a separate thread, because disk access may hang.
         """
         while not self._has_ended.wait(MEASURE_S):
-            self._disk_room_bytes = self._space.left()
+            self._disk_free_bytes = self._space.left()
             with suppress(OSError):
                 self.wal_bytes = self._store.wal_bytes

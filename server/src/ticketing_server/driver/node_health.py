@@ -30,7 +30,7 @@ _SLOW_AGAIN_NS = 60 * 10**9
 _UNSENT_FOR_NS = 5 * 10**9
 """How long a failed read for a follower counts. The follower's next connection repeats the read."""
 _KEYS_PER_STEP = 512
-_ALL = 1 << 31
+_ALL_HOLDERS = 1 << 31
 
 
 class NodeHealth:
@@ -50,10 +50,13 @@ class NodeHealth:
         self._slow_s = 0.0
         self._slow_until_ns = 0
         self._log_slow_from_ns = 0
-        self._short_until_ns = -math.inf
+        self._shortage_until_ns = -math.inf
         """Until this time, writes may have waited for space or descriptors, not for a slow disk."""
-        self._unsent = ("", 0)
-        """Why a follower didn't get what it needs, and until when that counts."""
+        self._lacks_disk_space = True
+        """Whether the log's latest shortage was one of disk space, and not of descriptors."""
+        self._unsent_reason = ""
+        """Why a follower didn't get what it needs. It counts until `_unsent_until_ns`."""
+        self._unsent_until_ns = 0
         self._logged_reverted: set[int] = set()
         self._restart_at_ns: int | None = None
         """If the log is gone, the time at which all its leases have ended."""
@@ -64,30 +67,29 @@ class NodeHealth:
         A node is ready if it can serve clients or redirect them to the leader, and if the cluster
         can rely on it while another node is stopped.
         """
-        node, peers = self._node, self.peers
+        node = self._node
+        peers = self.peers
         if self._restart_at_ns is not None:
             return self._gone_text(self._restart_at_ns)
-        if peers is not None and (reason := self._strands_majority(peers)):
+        if peers is not None and (reason := self._why_no_quorum(peers)):
             return reason
         status = node.cluster_status()
         if peers is not None and (delay := too_far(peers, status, node.raft)):
             return delay
         if status.leader_slot is None:
-            reason = (
-                ""
-                if peers is None
-                else no_leader.why(
+            reason = ""
+            if peers is not None:
+                reason = no_leader.why(
                     status.slot,
                     len(peers.settings.addresses),
                     status.cluster_id,
                     peers.up(),
                     secrets_differ=peers.secrets_differ(),
                 )
-            )
             disk = "; this node's disk is slow" if self.slow_sync_s() else ""
             if node.raft.is_full:
                 disk = f"; {node.serving.full_cause}"
-            return f"no leader is known{reason and ': ' + reason}{disk}"
+            return f"no leader is known: {reason}{disk}" if reason else f"no leader is known{disk}"
         if node.raft.is_full:
             return node.serving.full_cause
         dead_ns = node.raft.timing.sync_dead_ns
@@ -106,8 +108,8 @@ class NodeHealth:
         """
         if self.peers is None or clock_ns() - self._started_ns >= wait_ns:
             return ""
-        place = self.peers.settings
-        missing = set(range(len(place.addresses))) - self.met_slots - {place.slot}
+        settings = self.peers.settings
+        missing = set(range(len(settings.addresses))) - self.met_slots - {settings.slot}
         return f"the node in slot {min(missing)} has not connected yet" if missing else ""
 
     def explain(self, error: OSError) -> str:
@@ -116,13 +118,13 @@ class NodeHealth:
 
     def not_sent(self, problem: str) -> None:
         """Record that a follower is disconnected, because what it needs can't be read for now."""
-        self._unsent = f"a follower can't catch up, because {problem}", clock_ns() + _UNSENT_FOR_NS
+        self._unsent_reason = f"a follower can't catch up, because {problem}"
+        self._unsent_until_ns = clock_ns() + _UNSENT_FOR_NS
 
-    def _strands_majority(self, peers: Peers) -> str:
-        """Return why a follower was disconnected, if there is no majority without it."""
-        reason, until_ns = self._unsent
+    def _why_no_quorum(self, peers: Peers) -> str:
+        """Return why a follower was disconnected, if there is no quorum without it."""
         is_minority = len(peers.up()) < len(peers.settings.addresses) // 2
-        return reason if clock_ns() < until_ns and is_minority else ""
+        return self._unsent_reason if clock_ns() < self._unsent_until_ns and is_minority else ""
 
     def log_new_directory(self) -> None:
         """Warn that the node has started without data, which may be a mistake."""
@@ -160,7 +162,8 @@ class NodeHealth:
         """Find out when a single server whose log is gone may be restarted, and log it."""
         if self._restart_at_ns is not None:
             return
-        node, raft = self._node, self._node.raft
+        node = self._node
+        raft = self._node.raft
         paused_ns = math.ceil(self.grants_held_s() * 1e9)
         self._restart_at_ns = clock_ns() + max(node.table.limits.max_lease_ms * MS, paused_ns)
         while node.replica.index < raft.commit:
@@ -168,7 +171,11 @@ class NodeHealth:
         if node.replica.index >= raft.stable_index:
             end_ns = node.table.grants_held_until or 0
             for keys in node.table.scan_keys(_KEYS_PER_STEP):
-                ends = (held.ends_ns for key in keys for held in node.table.holders(key, 0, _ALL))
+                ends = (
+                    held.ends_ns
+                    for key in keys
+                    for held in node.table.holders(key, 0, _ALL_HOLDERS)
+                )
                 end_ns = max(end_ns, max(ends, default=0))
                 await asyncio.sleep(0)
             now_ns = clock_ns()
@@ -195,28 +202,34 @@ class NodeHealth:
         return took_s if took_s >= SLOW_SYNC_S else 0.0
 
     def _due_to_disk(self, took_s: float) -> float:
-        return max(0.0, min(took_s, (clock_ns() - self._short_until_ns) / 1e9))
+        return max(0.0, min(took_s, (clock_ns() - self._shortage_until_ns) / 1e9))
 
     def synced(self, took_s: float) -> None:
         """Record how long a write took."""
-        if (took_s := self._due_to_disk(took_s)) >= SLOW_SYNC_S:
-            self._slow_s, self._slow_until_ns = took_s, clock_ns() + _SLOW_FOR_NS
+        took_s = self._due_to_disk(took_s)
+        if took_s >= SLOW_SYNC_S:
+            self._slow_s = took_s
+            self._slow_until_ns = clock_ns() + _SLOW_FOR_NS
             self._log_slow_disk(took_s, f"took {took_s:.1f} s to sync")
 
     def full(self, is_full: bool, error: OSError | None) -> str:
         """Log that the log can't grow because of `error`, or that it can. Return the cause."""
-        self._short_until_ns = math.inf if is_full else clock_ns()
-        cause, text = DISK_FULL, "there is no disk space left for the log"
+        self._shortage_until_ns = math.inf if is_full else clock_ns()
+        cause = DISK_FULL
+        text = "there is no disk space left for the log"
         if error is not None and not is_disk_full(error):
             cause = f"no log file can be created ({explain(error)})"
             text = f"no log file can be created in {self._path}: {explain(error)}"
         elif error is not None:
             hint = inode_hint(self._path, error)
-            cause, text = cause + hint, text + hint
-        if not is_full:
+            cause = cause + hint
+            text = text + hint
+        if is_full:
+            self._lacks_disk_space = error is None or is_disk_full(error)
+        elif self._lacks_disk_space:
+            text = "there is disk space for the log again"
+        else:
             text = "the log can grow again"
-            if self._node.serving.full_cause.startswith(DISK_FULL):
-                text = "there is disk space for the log again"
         self._log("error" if is_full else "info", "disk_full", {"full": is_full}, text)
         return cause
 

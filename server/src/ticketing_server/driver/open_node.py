@@ -45,7 +45,7 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
     identity = opened.identity
     cluster = settings.cluster
     clients = cluster.clients if cluster is not None else settings.listen[:1]
-    place = NodeSettings(
+    node_settings = NodeSettings(
         slot=cluster.slot if cluster is not None else 0,
         slots=len(clients),
         node_id=identity.node_id,
@@ -57,9 +57,9 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
     )
     policy = None if settings.memory is None else SnapshotPolicy().within(settings.memory.log_bytes)
     try:
-        place = place._replace(succession=stored_succession(opened))
+        node_settings = node_settings._replace(succession=stored_succession(opened))
         node = ClusterNode(
-            place,
+            node_settings,
             opened.restored,
             opened.snapshot_file,
             cheap_numbers(),
@@ -73,13 +73,14 @@ def open_node(settings: Settings, directory: Directory) -> OpenedNode:
         raise UnusableDirectory(
             f"the snapshot in data directory {directory.label} can't be used: {error}. {REJOIN}"
         ) from error
-    _check_place(settings, directory.label, identity.node_id, node.raft.configuration)
-    return OpenedNode(
-        opened.store, identity, node, not (opened.restored.entries or opened.snapshot_file)
-    )
+    _check_membership(settings, directory.label, identity.node_id, node.raft.configuration)
+    is_new = not (opened.restored.entries or opened.snapshot_file)
+    return OpenedNode(opened.store, identity, node, is_new)
 
 
-def _check_place(settings: Settings, label: str, own: int, configuration: Configuration) -> None:
+def _check_membership(
+    settings: Settings, label: str, own: int, configuration: Configuration
+) -> None:
     """Raise `UnusableDirectory` if the directory belongs to another slot or cluster size."""
     if not configuration.members:
         return

@@ -20,13 +20,16 @@ from ticketing_server.protocol.limits import Limits
 if sys.platform != "win32":
     import resource
 
-EXIT_BUG, EXIT_DATA_DIR, EXIT_DISK, EXIT_SHORTAGE = 1, 4, 5, 6
+EXIT_BUG = 1
+EXIT_DATA_DIR = 4
+EXIT_DISK = 5
+EXIT_SHORTAGE = 6
 _FILES_BESIDE_CONNECTIONS = 256
 _M_ARENA_MAX = -8
 _STACK_BYTES = 2 * 1024 * 1024
 
 
-def blame_shortage(code: int, text: str) -> tuple[int, str]:
+def reclassify_shortage(code: int, text: str) -> tuple[int, str]:
     """Return the exit code and message of a failed start, or others if a shortage caused it.
 
     A supervisor may then try again. The settings, the listeners and the data directory each report

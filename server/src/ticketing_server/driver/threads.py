@@ -27,7 +27,7 @@ def try_start(name: str, work: Callable[[], object], *, daemon: bool = True) -> 
     return thread
 
 
-def has_room_for(count: int) -> bool:
+def can_start_threads(count: int) -> bool:
     """Return whether this many more threads can run at once."""
     done = Event()
     started = [thread for _ in range(count) if (thread := try_start("trial", done.wait))]

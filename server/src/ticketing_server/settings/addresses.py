@@ -12,7 +12,7 @@ _PATH_BYTES_MAX = 107 if sys.platform == "linux" else 103
 
 
 class LongPathError(ValueError):
-    """Raised if the system has no room for the path of a Unix socket."""
+    """Raised if the path of a Unix socket is too long for the system."""
 
     def __init__(self, size: int) -> None:
         """`size` is the path's length in bytes."""

@@ -8,7 +8,8 @@ from contextlib import contextmanager, suppress
 
 from ticketing_server.settings import pem
 
-SERVER_AUTH, CLIENT_AUTH = "serverAuth", "clientAuth"
+SERVER_AUTH = "serverAuth"
+CLIENT_AUTH = "clientAuth"
 _PURPOSES = {SERVER_AUTH: "1.3.6.1.5.5.7.3.1", CLIENT_AUTH: "1.3.6.1.5.5.7.3.2"}
 
 

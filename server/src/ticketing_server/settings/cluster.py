@@ -9,7 +9,6 @@ import os
 import shlex
 from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 from ticketing_server.protocol import formats_gen as formats
@@ -29,7 +28,6 @@ from ticketing_server.settings.table import BY_NAME, ClusterSettings, Settings
 
 CLUSTER_SECRET_ENV = "TICKETING_CLUSTER_SECRET"
 SIZES = (3, 5)
-_NO_PARENT = "whose parent does not exist"
 _ONLY_IN_CLUSTERS = (
     "slot",
     "peer-listen",
@@ -76,8 +74,12 @@ def cluster_of(given: Given, values: Mapping[str, Any]) -> ClusterSettings | Non
 
 
 def protection(settings: Settings) -> int:
-    """Return what this node asks of clients, for its card. Relays need the same at both ends."""
-    cluster, tls = settings.cluster, settings.tls
+    """Return what this node asks of clients. Relays need the same at both ends.
+
+    The value goes into the node's card, with which it describes itself in the peer handshake.
+    """
+    cluster = settings.cluster
+    tls = settings.tls
     # Without a secret, a server trusts whoever can reach its port, and a relay would widen that.
     if cluster is None or not (cluster.relays and cluster.secrets and settings.secrets):
         return formats.PROTECTION_NO_RELAYS
@@ -100,7 +102,8 @@ def _refuse_without_cluster(given: Given) -> None:
 
 
 def _check_nodes(given: Given, nodes: tuple[tuple[Address, Address], ...]) -> None:
-    called, text = given.called("cluster"), shown(given.text("cluster"))
+    called = given.called("cluster")
+    text = shown(given.text("cluster"))
     example = f"\n  a value is written like {BY_NAME['cluster'].example}"
     if len(nodes) not in SIZES:
         why = "; 2 or 4 nodes don't survive more failures than 1 or 3" if len(nodes) < 5 else ""
@@ -168,25 +171,21 @@ def check_data_dir(given: Given, settings: Settings) -> None:
             )
         return
     try:
-        problem = _problem_of_folder(path)
+        exists = path.exists()
+        is_usable = path.is_dir() if exists else path.absolute().parent.is_dir()
     except OSError as error:
         called = given.called("data-dir")
         raise SettingsError(f"{called}: {shown(str(path))} {unreadable(path, error)}") from None
-    if problem:
+    if not is_usable:
+        problem = "which is not a directory" if exists else "whose parent does not exist"
         text = (
             f"{given.called('data-dir')} must be a directory, or a new one in a directory that"
             f" exists (got {shown(str(path))}, {problem})"
         )
-        if problem == _NO_PARENT and not os.path.lexists(path.parent):
+        if not exists and not os.path.lexists(path.parent):
             parent = shlex.quote(str(path.absolute().parent))
             raise given.refusal(text, {}, f"mkdir -p {parent} && ")
         raise SettingsError(text)
-
-
-def _problem_of_folder(path: Path) -> str:
-    if path.exists():
-        return "" if path.is_dir() else "which is not a directory"
-    return "" if path.absolute().parent.is_dir() else _NO_PARENT
 
 
 def cluster_warnings(settings: Settings) -> list[str]:

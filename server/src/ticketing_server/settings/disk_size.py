@@ -14,18 +14,20 @@ _LOG_BYTES = 64 * _MIB
 
 
 def small_disk_warnings(path: Path, limits: Limits) -> list[str]:
-    """Return a warning unless the disk has room for the old snapshot, a new one, and some log."""
+    """Return a warning unless the disk has space for the old snapshot, a new one, and some log."""
     snapshot = KEY_BYTES * limits.held_keys + WAITING_SET_BYTES * limits.waiters
     least = 2 * (snapshot + COST_BYTES * limits.connections) + _LOG_BYTES
     try:
         disk = shutil.disk_usage(path if path.exists() else path.parent)
-        room = disk.free + sum(file.stat().st_size for file in path.glob("*") if file.is_file())
+        available = disk.free + sum(
+            file.stat().st_size for file in path.glob("*") if file.is_file()
+        )
     except OSError:
         return []  # Opening the directory gives the cause.
-    if not disk.total or room >= least:
+    if not disk.total or available >= least:
         return []
     return [
-        f"the disk has {room // _MIB} MiB for {path}, but the limits need at least"
+        f"the disk has {available // _MIB} MiB for {path}, but the limits need at least"
         f" {-(-least // _MIB)} MiB, and a table that outgrows its disk stops the server; add space,"
         " or lower --max-waiters and --max-held-keys"
     ]

@@ -178,7 +178,8 @@ def _with_access(given: Given, settings: Settings) -> Settings:
 
 
 def _read_admin_secrets(given: Given, path: Path | None) -> tuple[Secret, ...]:
-    read, check = read_admin_secret_file, check_admin_secrets
+    read = read_admin_secret_file
+    check = check_admin_secrets
     return secrets_of(given, path, "admin-secret-file", ADMIN_SECRET_ENV, read, check)
 
 

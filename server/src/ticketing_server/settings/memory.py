@@ -20,7 +20,8 @@ from ticketing_server.table.compiled import library
 
 DERIVED = {"max-connections": "connections", "max-waiters": "waiters", "max-held-keys": "held_keys"}
 """The settings that `--max-memory` derives, and their fields in `Limits`."""
-LEAST_IN_MEMORY, LEAST_ON_DISK = 128 * MIB, 256 * MIB
+LEAST_IN_MEMORY = 128 * MIB
+LEAST_ON_DISK = 256 * MIB
 _WEIGHTS = {"connections": 3, "waiters": 4, "held_keys": 4}
 _PYTHON_TABLE = {"waiters": 9_000, "held_keys": 1_800}
 _COMPILED_TABLE = {"waiters": 6_500, "held_keys": 700}
@@ -33,7 +34,10 @@ _TLS = 64 * KIB
 _TLS_READ_BUFFER = 320 * KIB
 """asyncio fills this buffer with zeros. uvloop doesn't, so there it is only address space."""
 _CONNECTIONS_PER_TLS_HANDSHAKE = 4
-_PROCESS, _SUBPROCESS, _GRPC, _GRPC_STACKS = 80 * MIB, 80 * MIB, 32 * MIB, 160 * MIB
+_PROCESS = 80 * MIB
+_SUBPROCESS = 80 * MIB
+_GRPC = 32 * MIB
+_GRPC_STACKS = 160 * MIB
 _LOG_PART = 32
 _LOG_COPIES = 3.5
 """The log may reach 2.25 times its size in the server, and 1.25 times in the subprocess."""
@@ -64,11 +68,15 @@ def costs_of(settings: Settings, *, counts_address_space: bool) -> Costs:
         each = {name: 2 * each[name] + _SNAPSHOT_COPIES * _IN_SNAPSHOT[name] for name in each}
         base += _SUBPROCESS
     if settings.admin_listen:
-        base += _GRPC + _GRPC_STACKS * counts_address_space
+        base += _GRPC
+        if counts_address_space:
+            base += _GRPC_STACKS
     each["connections"] = _CONNECTION
     if settings.tls is not None:
         has_uvloop = settings.loop != "asyncio" and find_spec("uvloop") is not None
-        tls = _TLS + _TLS_READ_BUFFER * (counts_address_space or not has_uvloop)
+        tls = _TLS
+        if counts_address_space or not has_uvloop:
+            tls += _TLS_READ_BUFFER
         # The limit on handshakes applies twice: to those of TLS, and to those of the protocol.
         each["connections"] += tls + 2 * tls // _CONNECTIONS_PER_TLS_HANDSHAKE
     return Costs(base, each)
@@ -95,27 +103,32 @@ def with_max_memory(given: Given, settings: Settings, size: int | None) -> Setti
     costs = costs_of(settings, counts_address_space=counts_address_space)
     is_on_disk = settings.data_dir is not None
     least = LEAST_ON_DISK if is_on_disk else LEAST_IN_MEMORY
-    least += _GRPC_STACKS * (counts_address_space and bool(settings.admin_listen))
+    if counts_address_space and settings.admin_listen:
+        least += _GRPC_STACKS
     if size < least:
+        mode = " with a data directory" if is_on_disk else ""
         raise SettingsError(
             f"{given.called('max-memory')} must be at least {show_size(least)}"
-            f"{' with a data directory' * is_on_disk} (got {shown(given.text('max-memory'))},"
+            f"{mode} (got {shown(given.text('max-memory'))},"
             f" which is {show_size(size)})"
         )
-    log_bytes = size // _LOG_PART * is_on_disk
-    room = size - costs.base - int(_LOG_COPIES * log_bytes)
-    buffered_bytes = room // _BUFFER_PART
-    room -= buffered_bytes
+    log_bytes = size // _LOG_PART if is_on_disk else 0
+    budget = size - costs.base - int(_LOG_COPIES * log_bytes)
+    buffered_bytes = budget // _BUFFER_PART
+    budget -= buffered_bytes
     chosen = {
         field: getattr(settings.limits, field)
         for name, field in DERIVED.items()
         if given.source(name) != "default"
     }
-    left, warnings = room - costs.of(chosen), settings.warnings
-    if left >= (room // 8 if len(chosen) < len(DERIVED) else 0):
+    left = budget - costs.of(chosen)
+    warnings = settings.warnings
+    # The limits that the user didn't set must keep an eighth of the budget.
+    left_min = budget // 8 if len(chosen) < len(DERIVED) else 0
+    if left >= left_min:
         derived = _share(left, costs, [field for field in _WEIGHTS if field not in chosen])
     else:
-        derived = _share(room, costs, list(_WEIGHTS))
+        derived = _share(budget, costs, list(_WEIGHTS))
         high = [
             f"{given.called(name)} {chosen[field]}"
             for name, field in DERIVED.items()
@@ -123,11 +136,12 @@ def with_max_memory(given: Given, settings: Settings, size: int | None) -> Setti
         ]
         warnings += (
             f"{' and '.join(high)} could need more memory than {given.called('max-memory')}"
-            f" {show_size(size)} allows; lower {'them' if high[1:] else 'it'}, or raise"
+            f" {show_size(size)} allows; lower {'them' if len(high) > 1 else 'it'}, or raise"
             f" {given.called('max-memory')}",
         )
     found = derived | chosen
-    connections, handshakes = found["connections"], settings.limits.handshakes
+    connections = found["connections"]
+    handshakes = settings.limits.handshakes
     if handshakes is None and settings.tls is not None:
         handshakes = max(connections // _CONNECTIONS_PER_TLS_HANDSHAKE, min(connections, 16))
     limits = replace(
@@ -141,15 +155,16 @@ def with_max_memory(given: Given, settings: Settings, size: int | None) -> Setti
     return replace(settings, limits=limits, memory=plan, warnings=warnings)
 
 
-def _share(room: int, costs: Costs, fields: list[str]) -> dict[str, int]:
-    """Divide `room` among these limits. One that reaches its default leaves the rest to others."""
+def _share(budget: int, costs: Costs, fields: list[str]) -> dict[str, int]:
+    """Divide `budget` among these limits. One that reaches its default passes the rest on."""
     defaults = {field: getattr(Limits(), field) for field in fields}
     weights = sum(_WEIGHTS[field] for field in fields)
     limits = {}
     for field in sorted(fields, key=lambda f: defaults[f] * costs.each[f] / _WEIGHTS[f]):
-        limit = min(room * _WEIGHTS[field] // weights // costs.each[field], defaults[field])
-        room -= limit * costs.each[field]
+        limit = min(budget * _WEIGHTS[field] // weights // costs.each[field], defaults[field])
+        budget -= limit * costs.each[field]
         weights -= _WEIGHTS[field]
+        # Round down to two significant digits.
         step = 10 ** max(len(str(limit)) - 2, 0)
         limits[field] = max(limit // step * step, 1)
     return limits

@@ -51,9 +51,11 @@ def _limit_files(root: Path) -> Iterator[Path]:
     for line in lines:
         controllers, _, group = line.partition(":")[2].partition(":")
         if "memory" in controllers.split(","):
-            mount, name = root / "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+            mount = root / "sys/fs/cgroup/memory"
+            name = "memory.limit_in_bytes"
         elif not controllers:
-            mount, name = root / "sys/fs/cgroup", "memory.max"
+            mount = root / "sys/fs/cgroup"
+            name = "memory.max"
         else:
             continue
         # A container may be told its full path, but have its own group at the top of the mount.

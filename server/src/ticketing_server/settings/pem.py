@@ -64,7 +64,8 @@ def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
             certificate = _certificate(number, label, lines)
             if is_chain and label == _TRUSTED and blocks:
                 # OpenSSL reads this label only at the start of a chain.
-                label, lines = b"CERTIFICATE", base64.encodebytes(certificate).split()
+                label = b"CERTIFICATE"
+                lines = base64.encodebytes(certificate).split()
             blocks.append(_block(label, lines))
     if not blocks:
         raise PemError(_instead_of("certificate", content))
@@ -151,11 +152,13 @@ def _plain(content: bytes) -> bytes:
 
 def _blocks(content: bytes) -> Iterator[tuple[int, bytes, list[bytes]]]:
     """Yield the number of each block's first line, its label, and the words in it."""
-    start, label = 0, b""
+    start = 0
+    label = b""
     words: list[bytes] = []
     for number, line in enumerate(_plain(content).splitlines(), 1):
         while marker := _MARKER.search(line):
-            before, line = line[: marker.start()].strip(), line[marker.end() :]
+            before = line[: marker.start()].strip()
+            line = line[marker.end() :]
             if label:
                 if marker.groups() != (b"END", label):
                     raise PemError(f"line {start}: the block has no END line")
@@ -168,7 +171,9 @@ def _blocks(content: bytes) -> Iterator[tuple[int, bytes, list[bytes]]]:
             elif before:
                 raise PemError(f"line {number}: there is text before -----BEGIN")
             else:
-                start, label, words = number, marker[2], []
+                start = number
+                label = marker[2]
+                words = []
         if label:
             words += line.split()
     if label:

@@ -49,7 +49,8 @@ def directory_obstacle(path: Path) -> str:
     blocking = next((found for found, mode in _needs(path) if not os.access(found, mode)), None)
     if blocking is None:
         return ""
-    user, folder = _user(os.geteuid()), shlex.quote(str(path))
+    user = _user(os.geteuid())
+    folder = shlex.quote(str(path))
     flag = "" if blocking == path else "-R "
     if _owner(blocking) == os.geteuid():
         advice = f"run: chmod {flag}u+rwX {folder}"
@@ -78,8 +79,10 @@ def dangling_link(path: Path) -> str:
 
 
 def inode_hint(path: Path, error: OSError) -> str:
-    """Return the words to add to "no space", if the disk has no room for another name."""
-    for up in (path, *path.parents) if error.errno == errno.ENOSPC else ():
+    """Return the words to add to "no space", if the disk has no free inodes."""
+    if error.errno != errno.ENOSPC:
+        return ""
+    for up in (path, *path.parents):
         with suppress(OSError):
             disk = os.statvfs(up)
             is_out = disk.f_files and not disk.f_favail
@@ -134,7 +137,8 @@ def _for_user(subject: str, path: Path) -> str:
     text = f"for the user {_user(os.geteuid())}"
     with suppress(OSError):
         found = path.stat()
-        owner, mode = f"{_user(found.st_uid)}:{_group(found.st_gid)}", stat.S_IMODE(found.st_mode)
+        owner = f"{_user(found.st_uid)}:{_group(found.st_gid)}"
+        mode = stat.S_IMODE(found.st_mode)
         text += f" ({subject} belongs to {owner} and has mode {mode:03o})"
     return text
 

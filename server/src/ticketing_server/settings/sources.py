@@ -136,7 +136,8 @@ def shown(text: str) -> str:
 
 def value_of(given: Given, name: str) -> Any:
     """Return a setting's parsed value, or None if it is unset and has no default."""
-    setting, text = BY_NAME[name], given.text(name)
+    setting = BY_NAME[name]
+    text = given.text(name)
     if not text and name not in given.values:
         return None
     try:
@@ -160,7 +161,8 @@ def read_file(given: Given, name: str, read: Callable[[Path], Any], path: Path, 
 
     `holds` describes the expected contents, for use in the error message.
     """
-    called, named = given.called(name), shown(str(path))
+    called = given.called(name)
+    named = shown(str(path))
     try:
         return read(path)
     except OSError as error:

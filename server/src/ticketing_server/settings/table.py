@@ -86,7 +86,8 @@ _FILE_TAKES = "the path of a file"
 
 
 def _limit_setting(limit: str, low: int, high: int, about: str) -> Setting:
-    name, default = "max-" + limit.replace("_", "-"), str(getattr(_DEFAULTS, limit))
+    name = "max-" + limit.replace("_", "-")
+    default = str(getattr(_DEFAULTS, limit))
     takes = _COUNT_TAKES(low=low, high=high)
     return Setting(name, default, takes, about, count(low, high), default, limit=limit)
 

@@ -85,7 +85,8 @@ def _identity(path: Path) -> tuple[int, int, int] | None:
 
 def _unfit(files: TlsFiles, chain: bytes) -> dict[str, str]:
     flag = f"--{files.prefix}tls-cert"
-    needed, result = [chains.SERVER_AUTH], "so clients refuse it; use one with serverAuth"
+    needed = [chains.SERVER_AUTH]
+    result = "so clients refuse it; use one with serverAuth"
     if files.prefix == "peer-":
         needed.append(chains.CLIENT_AUTH)
         result = (
@@ -110,7 +111,8 @@ def _load(files: TlsFiles) -> _Loaded:
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
     unfit = _unfit(files, _load_chain(context, files))
-    expires, found = _expiry("server", files.cert), [*unfit.values()]
+    expires = _expiry("server", files.cert)
+    found = [*unfit.values()]
     if files.client_ca is not None:
         if pem.has_revocation_list(_load_authorities(context, files)):
             found.append(

@@ -28,7 +28,8 @@ def health(state: ServerState) -> tuple[Level, str]:
             level = "warning" if level == "good" else level
             text = f"{text} The upgrade waits for {' and '.join(old)}."
     if state.driver is not None and (sync_s := state.driver.health.slow_sync_s()):
-        level, text = "warning", f"{text} This server's disk is slow: a write took {sync_s:.1f} s."
+        level = "warning"
+        text = f"{text} This server's disk is slow: a write took {sync_s:.1f} s."
     if state.loop_lag_s > LAG_MAX_S:
         return (
             "warning",

@@ -106,7 +106,9 @@ def quantile(bounds_ns: Sequence[int], counts: Sequence[int], share: float) -> f
     total = sum(counts)
     if total <= 0 or min(counts) < 0:
         return None
-    wanted, below, lower_ns = share * total, 0, 0
+    wanted = share * total
+    below = 0
+    lower_ns = 0
     for bound_ns, count in zip(bounds_ns, counts, strict=False):
         if count and below + count >= wanted:
             return round((lower_ns + (bound_ns - lower_ns) * (wanted - below) / count) / 1e9, 6)

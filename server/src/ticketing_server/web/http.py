@@ -219,9 +219,9 @@ class HttpConnection(asyncio.Protocol):
     def _answer_after_delay(self) -> None:
         self._delayed = None
         self._answer()
-        self._go_on()
+        self._resume()
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         """Handle the requests that arrived while a response was delayed."""
         self._read_while_wanted()
         self._advance()
@@ -257,7 +257,7 @@ class HttpConnection(asyncio.Protocol):
             self.abort()
             return
         self._finish(task.result())
-        self._go_on()
+        self._resume()
 
     def _finish(self, response: Response) -> None:
         self._send(response)

@@ -34,7 +34,10 @@ def family(
     samples = values.items() if isinstance(values, Mapping) else [((), values)]
     for key, value in samples:
         labels = [str(label) for label in (key if isinstance(key, tuple) else (key,))]
-        made.add_metric(labels, *_buckets(value) if isinstance(value, Histogram) else (value,))
+        if isinstance(value, Histogram):
+            made.add_metric(labels, *_buckets(value))
+        else:
+            made.add_metric(labels, value)
     return cast("Metric", made)
 
 

@@ -46,7 +46,11 @@ def _raft_families(driver: NodeDriver, status: ClusterStatus) -> Iterator[Metric
 
 
 def _peer_families(driver: NodeDriver, status: ClusterStatus) -> Iterator[Metric]:
-    peers = [it for it in status.members if it.node_id != status.node_id and it.kind != "learner"]
+    peers = [
+        member
+        for member in status.members
+        if member.node_id != status.node_id and member.kind != "learner"
+    ]
     yield family(m.RAFT_PEER_UP, {peer.slot: peer.is_up for peer in peers})
     lags = {peer.slot: peer.lag for peer in peers if peer.lag is not None}
     yield family(m.RAFT_PEER_LAG_ENTRIES, lags)

@@ -27,7 +27,8 @@ class Pause(NamedTuple):
     @property
     def text(self) -> str:
         """A sentence that says why grants are paused, and for how long."""
-        left, parts = math.ceil(self.left_s), list[str]()
+        left = math.ceil(self.left_s)
+        parts = list[str]()
         for name, size in _UNITS:
             whole, left = divmod(left, size)
             if whole or parts:

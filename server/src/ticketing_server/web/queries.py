@@ -10,7 +10,7 @@ import json
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from ticketing_server.dispatcher.interface import (
     Counters,
@@ -36,9 +36,15 @@ WAITERS_PER_PAGE = 100
 HOLDERS_PER_PAGE = 20
 _PAGES_MAX = 32
 """The maximum number of cached pages of keys."""
-_Made = tuple[float, float, dict[str, Any]]
-"""A cached page of keys: (expiry time, creation time, page)."""
 _Step = TypeVar("_Step")
+
+
+class _CachedPage(NamedTuple):
+    """A page of keys. The times are on the monotonic clock."""
+
+    expires_s: float
+    created_s: float
+    fields: dict[str, Any]
 
 
 class Queries:
@@ -72,7 +78,7 @@ class Queries:
         self._actions_off = actions_off
         self._clock_s = clock_s
         self._started_s = clock_s()
-        self._pages: OrderedDict[str, _Made] = OrderedDict()
+        self._pages: OrderedDict[str, _CachedPage] = OrderedDict()
         self._making = asyncio.Lock()
         self._first: asyncio.Task[dict[str, Any]] | None = None
         """The most recent query for the first page of the unfiltered key list."""
@@ -129,33 +135,34 @@ class Queries:
     async def _keys(self, text: str, client: str, after: str) -> dict[str, Any]:
         """Return a page of keys. Expensive pages are cached for a while, as in `Costly`."""
         wanted = json.dumps([text, client, after])
-        made = self._remembered(wanted)
-        if made is None:
+        cached = self._cached_page(wanted)
+        if cached is None:
             async with self._making:
                 # Another request may have built the same page in the meantime.
-                made = self._remembered(wanted)
-                if made is None:
-                    made = await self._make_keys(wanted, unescape(text), client, _rank(after))
-        return {**made[2], "age_s": round(self._clock_s() - made[1], 3)}
+                cached = self._cached_page(wanted)
+                if cached is None:
+                    cached = await self._make_keys(wanted, unescape(text), client, _rank(after))
+        return {**cached.fields, "age_s": round(self._clock_s() - cached.created_s, 3)}
 
-    def _remembered(self, wanted: str) -> _Made | None:
-        made = self._pages.get(wanted)
-        return None if made is None or self._clock_s() >= made[0] else made
+    def _cached_page(self, wanted: str) -> _CachedPage | None:
+        cached = self._pages.get(wanted)
+        return None if cached is None or self._clock_s() >= cached.expires_s else cached
 
     async def _make_keys(
         self, wanted: str, text: bytes, client: str, after: Ranked | None
-    ) -> _Made:
+    ) -> _CachedPage:
         costs_s: list[float] = []
         walk = _timed(self._dispatcher.find_keys(text, after, KEYS_PER_PAGE, client), costs_s)
         page = await self._walker.finish(walk)
         cost_s = sum(costs_s)
         now_s = self._clock_s()
         fresh_s = cost_s * FRESH_FOR_COSTS if cost_s > CHEAP_S else 0.0
-        made = self._pages[wanted] = (now_s + fresh_s, now_s, self._key_page(page, text))
+        cached = _CachedPage(now_s + fresh_s, now_s, self._key_page(page, text))
+        self._pages[wanted] = cached
         self._pages.move_to_end(wanted)
         if len(self._pages) > _PAGES_MAX:
             self._pages.popitem(last=False)
-        return made
+        return cached
 
     def _key_page(self, page: KeyPage, text: bytes) -> dict[str, Any]:
         after = page.after

@@ -150,7 +150,8 @@ class Site:
             return refused(
                 400, f'wait_for_peers_s must be a whole number within range (got "{given}")'
             )
-        reason, driver = self.state.not_ready(), self.state.driver
+        reason = self.state.not_ready()
+        driver = self.state.driver
         if not reason and driver is not None:
             reason = driver.health.awaited_peer(int(wait_s) * 10**9)
         return refused(503, reason) if reason else Response(200, b"ready\n")

@@ -99,7 +99,8 @@ class Calls:
             except Exception as error:
                 found.set_exception(error)
 
-        begun_s, timeout_s = time.monotonic(), self._target.timeout_s
+        begun_s = time.monotonic()
+        timeout_s = self._target.timeout_s
         # A daemon thread doesn't delay the exit while it waits for DNS, which has no timeout.
         Thread(target=try_connect, name="ticketing-admin-connect", daemon=True).start()
         with suppress(TimeoutError):

@@ -63,7 +63,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"ticketing-admin: the operating system reports an error: {error}", file=sys.stderr)
         return BUG
     except Exception as error:
-        print(f"ticketing-admin: this is a bug, please report it: {_blame(error)}", file=sys.stderr)
+        print(
+            f"ticketing-admin: this is a bug, please report it: {_describe_bug(error)}",
+            file=sys.stderr,
+        )
         return BUG
     return DONE
 
@@ -100,7 +103,7 @@ def _online(name: str) -> _Run:
     return run
 
 
-def _blame(error: Exception) -> str:
+def _describe_bug(error: Exception) -> str:
     where = traceback.extract_tb(error.__traceback__)[-1]
     return (
         f"{type(error).__name__}: {error} ({Path(where.filename).name}:{where.lineno},"

@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-DONE, BUG, USAGE, NO_ANSWER, DIRECTORY, DISK, REFUSED = 0, 1, 2, 3, 4, 5, 6
-"""The exit codes. Codes 0 to 5 mean the same as in `ticketing-server`."""
+# The exit codes. Codes 0 to 5 mean the same as in `ticketing-server`.
+DONE = 0
+BUG = 1
+USAGE = 2
+NO_ANSWER = 3
+DIRECTORY = 4
+DISK = 5
+REFUSED = 6
 INTERRUPTED = 130
 
 

@@ -317,7 +317,8 @@ def _keep_owner(path: Path) -> None:
 
 
 def _report(verb: str, founded: _Founded, path: Path, *, is_json: bool) -> str:
-    snapshot, table = founded.snapshot, founded.replica.table.counts()
+    snapshot = founded.snapshot
+    table = founded.replica.table.counts()
     waiters = table.attached + table.held_back + table.detached
     configuration = snapshot.configuration
     if is_json:

@@ -60,7 +60,7 @@ def tickets(options: Namespace) -> str:
         answer = calls.list_tickets(request)
         return answer.state, list(answer.tickets), _next(answer)
 
-    with Calls(_patient(options, _LISTING_TIMEOUT_S)) as calls:
+    with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
         state, found, after = _collect(page, options)
     if options.json:
         listed = [tables.ticket_json(ticket) for ticket in found]
@@ -76,7 +76,7 @@ def waiters(options: Namespace) -> str:
         answer = calls.list_waiters(request)
         return answer.state, list(answer.waiters), _next(answer)
 
-    with Calls(_patient(options, _LISTING_TIMEOUT_S)) as calls:
+    with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
         state, found, after = _collect(page, options)
     if options.json:
         listed = [tables.waiter_json(waiter) for waiter in found]
@@ -102,7 +102,7 @@ def release_prefix(options: Namespace) -> str:
         under = [t for t in answer.tickets if any(key.startswith(options.prefix) for key in t.keys)]
         return answer.state, under, _next(answer)
 
-    with Calls(_patient(options, _LISTING_TIMEOUT_S)) as calls:
+    with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
         state, found, _ = _collect(page, Namespace(all=True, after=0))
         if options.yes:
             found = _release_all(calls, found, options.reason)
@@ -156,12 +156,12 @@ def drain(options: Namespace) -> str:
 def snapshot(options: Namespace) -> str:
     """Save a checked backup to a file or to standard output. A failure leaves no partial file."""
     path: Path | None = options.file
-    to = _patient(options, _SNAPSHOT_TIMEOUT_S)
+    to = _target_with_timeout(options, _SNAPSHOT_TIMEOUT_S)
     if path is None:
         first, size = _to_output(to)
         print(_backup_report(options, first, size, "standard output"), end="", file=sys.stderr)
         return ""
-    with _refusing_disk(path):
+    with _explaining_disk_errors(path):
         _refuse_if_taken(path)
         with Calls(to) as calls, _open_part(path) as file:
             part = Path(file.name)
@@ -194,7 +194,9 @@ def _backup_warning(first: pb.TakeSnapshotResponse) -> str:
         return ""
     if not first.state.leader:
         return _NO_LEADER
-    return first.behind and (
+    if not first.behind:
+        return ""
+    return (
         f"this node isn't keeping up with its leader ({first.behind}), so the backup may lack"
         " tickets; keep your earlier backups, and use another node"
     )
@@ -253,14 +255,15 @@ def _open_part(path: Path) -> IO[bytes]:
     return NamedTemporaryFile(dir=path.parent, prefix=f"{path.name}.", suffix=".part", delete=False)
 
 
-def _patient(options: Namespace, timeout_s: float) -> Target:
+def _target_with_timeout(options: Namespace, timeout_s: float) -> Target:
     to = target(options)
     return to if hasattr(options, "timeout") else replace(to, timeout_s=timeout_s)
 
 
 def _receive(calls: Calls) -> tuple[pb.TakeSnapshotResponse, bytes]:
     """Fetch a backup, and check it. Return the first answer, and the whole backup."""
-    first, parts = pb.TakeSnapshotResponse(), []
+    first = pb.TakeSnapshotResponse()
+    parts = []
     for answer in calls.take_snapshot():
         if answer.HasField("state"):
             first = answer
@@ -282,7 +285,7 @@ def _receive(calls: Calls) -> tuple[pb.TakeSnapshotResponse, bytes]:
 
 
 @contextlib.contextmanager
-def _refusing_disk(path: Path) -> Iterator[None]:
+def _explaining_disk_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:

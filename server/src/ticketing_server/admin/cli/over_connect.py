@@ -25,7 +25,8 @@ from ticketing_server.admin.guard import bearer
 from ticketing_server.settings import pem
 from ticketing_server.settings.addresses import Address
 
-_UNARY, _STREAM = "application/proto", "application/connect+proto"
+_UNARY = "application/proto"
+_STREAM = "application/connect+proto"
 _ENVELOPE = struct.Struct("!BI")
 """The flags and the length that precede each message of a stream."""
 _END_OF_STREAM = 2
@@ -232,6 +233,7 @@ def _tls_context(target: Target, pems: Pems) -> ssl.SSLContext:
         else:
             context.load_default_certs()
         if target.cert and target.key and pems.cert and pems.key:
-            chain, key = file(target.cert, pems.cert), file(target.key, pems.key)
+            chain = file(target.cert, pems.cert)
+            key = file(target.key, pems.key)
             context.load_cert_chain(chain, key, password="")
     return context

@@ -63,7 +63,8 @@ class OverGrpc:
 
 def _explain(error: grpc.RpcError, target: Target, pems: Pems | None) -> AdminError:
     """Return an error that says why a call failed and what the user can do."""
-    code, text = error.code(), error.details() or ""
+    code = error.code()
+    text = error.details() or ""
     if code is grpc.StatusCode.UNAVAILABLE:
         return _unreachable(target, pems, transport.one_line(text))
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:

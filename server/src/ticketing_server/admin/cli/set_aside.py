@@ -71,7 +71,7 @@ def _destination(path: Path, names: list[str], *, is_begun: bool) -> Path:
     last = max(numbers, default=1)
     taken = _names_in(parent / str(last))
     if not is_begun:
-        return parent / str(last + bool(taken))
+        return parent / str(last + 1 if taken else last)
     if twice := next((name for name in names if name in taken), None):
         raise AdminError(
             f"{str(parent / str(last))!a} already has a file {twice!a}, which would be overwritten;"
@@ -117,7 +117,7 @@ def _make_folder(parent: int, name: str) -> int:
     sync_all(parent)
     # The directory's owner could plant a link, to have root give away another folder.
     folder = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
-    if os.geteuid() == 0 == os.fstat(folder).st_uid:
+    if os.geteuid() == 0 and os.fstat(folder).st_uid == 0:
         owner = os.fstat(parent)
         os.fchown(folder, owner.st_uid, owner.st_gid)
     return folder

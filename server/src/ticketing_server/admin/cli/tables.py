@@ -93,7 +93,8 @@ def as_json(value: object) -> str:
 
 def state_line(state: pb.AppliedState) -> str:
     """Return the first line of output, which describes the node and how up to date it is."""
-    role, mode = ROLES.get(state.role, "?"), MODES.get(state.mode, "?")
+    role = ROLES.get(state.role, "?")
+    mode = MODES.get(state.mode, "?")
     where = f", slot {state.slot}" if state.HasField("slot") else ""
     leader = f", leader {escape(state.leader)}" if state.leader else ""
     return (

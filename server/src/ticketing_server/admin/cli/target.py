@@ -70,7 +70,8 @@ def target(options: Namespace, env: Mapping[str, str] = os.environ) -> Target:
 
     Raise AdminError if a setting is invalid.
     """
-    given, env = vars(options), variables(env)
+    given = vars(options)
+    env = variables(env)
     cert, key = given.get("tls_cert"), given.get("tls_key")
     if (cert is None) != (key is None):
         raise AdminError("--tls-cert and --tls-key must be used together", USAGE)
@@ -125,7 +126,8 @@ def _secret(path: Path | None, env: Mapping[str, str]) -> tuple[str, str]:
     Without a file, fall back to the secret from the environment, or "" if none is set.
     """
     called = "--secret-file" if path is not None else SECRET_FILE_ENV
-    text, name = env.get(ADMIN_SECRET_ENV, ""), trimmed(env.get(SECRET_FILE_ENV, ""))
+    text = env.get(ADMIN_SECRET_ENV, "")
+    name = trimmed(env.get(SECRET_FILE_ENV, ""))
     if path is None and text:
         called = ADMIN_SECRET_ENV
     elif path is None and name:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import shlex
 
-from ticketing_server.admin.service.host import CantDo, Host, NodeInfo
+from ticketing_server.admin.service.host import Host, NodeInfo, OperationFailed
 from ticketing_server.dispatcher.interface import TicketInfo
 from ticketing_server.driver.logger import Value, readable
 
@@ -50,7 +50,7 @@ class Actions:
         dispatcher = self._host.dispatcher
         self._host.begin_turn()
         if not dispatcher.force_release(key, token):
-            raise Refusal("ABORTED", f"the node can't do this now; {_look(key)}")
+            raise Refusal("ABORTED", f"the node can't do this now; {_listing_hint(key)}")
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + COMMIT_TIMEOUT_S
         await self._host.turn()
@@ -59,21 +59,21 @@ class Actions:
                 raise Refusal(
                     "ABORTED",
                     f"the release was not committed within {COMMIT_TIMEOUT_S:.0f} s, but may still"
-                    f" take effect; {_look(key)}",
+                    f" take effect; {_listing_hint(key)}",
                 )
             await asyncio.sleep(_COMMIT_POLL_S)
         return before
 
     def transfer_lead(self, slot: int | None, caller: str, reason: str = "") -> None:
         """Start transferring leadership to the node in `slot` (any node if `slot` is None)."""
-        keeper = self._host.keeper
-        if keeper is None or keeper.node_info().mode != "cluster":
+        node = self._host.node
+        if node is None or node.node_info().mode != "cluster":
             raise Refusal("FAILED_PRECONDITION", "this server doesn't belong to a cluster")
         self._expect_leader("transfer leadership")
         self._host.begin_turn()
         try:
-            keeper.transfer(slot)
-        except CantDo as error:
+            node.transfer(slot)
+        except OperationFailed as error:
             raise Refusal("FAILED_PRECONDITION", str(error)) from None
         self._log("transfer_lead", caller, reason, slot=slot)
 
@@ -95,7 +95,9 @@ class Actions:
             return holder
         row = self._host.dispatcher.key_row(key)
         if row is None or row.ticket is None:
-            raise Refusal("NOT_FOUND", f"nobody holds the key {readable(key)}; {_look(key)}")
+            raise Refusal(
+                "NOT_FOUND", f"nobody holds the key {readable(key)}; {_listing_hint(key)}"
+            )
         if row.holders == 1:
             held = f"is held with token {row.ticket.token}, not {token}"
         elif token:
@@ -104,10 +106,11 @@ class Actions:
             raise Refusal(
                 "INVALID_ARGUMENT",
                 f"the key {readable(key)} has {row.holders} holders, so give the token of the one"
-                f" to release; {_look(key)}",
+                f" to release; {_listing_hint(key)}",
             )
         raise Refusal(
-            "NOT_FOUND", f"the key {readable(key)} {held}, so nothing was released; {_look(key)}"
+            "NOT_FOUND",
+            f"the key {readable(key)} {held}, so nothing was released; {_listing_hint(key)}",
         )
 
     def _expect_leader(self, what: str) -> None:
@@ -122,7 +125,7 @@ class Actions:
         )
 
 
-def _look(key: bytes) -> str:
+def _listing_hint(key: bytes) -> str:
     return f"see: ticketing-admin tickets --key {shlex.quote(readable(key))}"
 
 

@@ -52,7 +52,8 @@ def applied_state(node_info: NodeInfo) -> pb.AppliedState:
 
 def status(host: Host) -> pb.StatusResponse:
     """Build a status response with the node's counters and the cluster membership."""
-    counters, state = host.counters(), host.state
+    counters = host.counters()
+    state = host.state
     pause = state.pause()
     paused = pb.Pause(reason=pause.reason, why=pause.why, left_ms=math.ceil(pause.left_s * 1_000))
     response = pb.StatusResponse(
@@ -76,8 +77,8 @@ def status(host: Host) -> pb.StatusResponse:
         grants=counters.grants_immediate + counters.grants_handoff,
         loop_lag_us=int(state.loop_lag_s * 1_000_000),
     )
-    if host.keeper is not None:
-        info = host.keeper.cluster_info()
+    if host.node is not None:
+        info = host.node.cluster_info()
         response.node_id = info.node_id
         response.cluster_id = info.cluster_id
         response.commit_index = info.commit

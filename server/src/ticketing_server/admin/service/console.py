@@ -66,7 +66,8 @@ class ConsoleActions:
             return refused(400, "Give the ticket's token, because a key can have several holders.")
         try:
             if name == "release":
-                key, token = unescape(query.get("key", "")), int(query.get("token", ""))
+                key = unescape(query.get("key", ""))
+                token = int(query.get("token", ""))
                 await self._actions.force_release(key, token, caller, reason)
                 return Response(200, f"The ticket for {readable(key)} has ended.\n".encode())
             if name == "transfer":

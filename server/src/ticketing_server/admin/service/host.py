@@ -52,14 +52,14 @@ class ClusterInfo(NamedTuple):
     members: tuple[MemberInfo, ...]
 
 
-class CantDo(Exception):
+class OperationFailed(Exception):
     """Raised if the node can't perform the requested operation.
 
     The message explains why and suggests an alternative.
     """
 
 
-class Keeper(Protocol):
+class NodeAccess(Protocol):
     """A node with a data directory: a durable server or a member of a cluster."""
 
     def node_info(self) -> NodeInfo:
@@ -71,8 +71,8 @@ class Keeper(Protocol):
     def transfer(self, slot: int | None) -> None:
         """Start transferring leadership to the node in `slot`.
 
-        The default target is the most up-to-date node. Raise CantDo if the transfer can't be
-        started.
+        The default target is the most up-to-date node. Raise OperationFailed if the transfer
+        can't be started.
         """
 
     def why_behind(self) -> str:
@@ -81,7 +81,7 @@ class Keeper(Protocol):
     async def snapshot(self) -> bytes:
         """Take a snapshot of the current state, and return the snapshot file's contents.
 
-        Raise CantDo on failure.
+        Raise OperationFailed on failure.
         """
 
 
@@ -111,7 +111,7 @@ class Host:
     uptime_s: Callable[[], float]
     walker: Walker = field(default_factory=Walker)
     """Runs long queries incrementally."""
-    keeper: Keeper | None = None
+    node: NodeAccess | None = None
     """The durable server or cluster node, or None in memory mode."""
 
     async def turn(self) -> None:
@@ -124,6 +124,6 @@ class Host:
 
     def node_info(self) -> NodeInfo:
         """Return the node's current role and log position."""
-        if self.keeper is not None:
-            return self.keeper.node_info()
+        if self.node is not None:
+            return self.node.node_info()
         return NodeInfo("memory", "alone", None, 0, 0, self.begin_turn(), "")

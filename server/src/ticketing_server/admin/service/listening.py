@@ -28,7 +28,7 @@ from ticketing_server.admin.service.actions import Refusal
 from ticketing_server.admin.service.host import Host
 from ticketing_server.admin.service.rpcs import AdminService
 from ticketing_server.driver.clients.sockets import BindError, bind_all, is_abandoned
-from ticketing_server.driver.threads import REFUSED, has_room_for
+from ticketing_server.driver.threads import REFUSED, can_start_threads
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.settings.table import Settings, TlsFiles
@@ -75,17 +75,17 @@ class AdminServer:
 
     async def start(self) -> None:
         """Listen on all addresses. Raise BindError if one can't be bound."""
-        if not has_room_for(GRPC_THREADS):
+        if not can_start_threads(GRPC_THREADS):
             raise RuntimeError(REFUSED)
-        gate = _Gate(self._guard, self._host)
+        interceptor = _AuthInterceptor(self._guard, self._host)
         # Don't limit the number of concurrent calls, because unauthenticated callers could then
         # crowd out legitimate ones. Unauthenticated calls are rejected immediately anyway.
-        server = grpc.aio.server(interceptors=(gate,), options=_OPTIONS)
+        server = grpc.aio.server(interceptors=(interceptor,), options=_OPTIONS)
         server.add_generic_rpc_handlers((_handlers(AdminService(self._host), self._guard),))
         health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
         names = (SERVICE.full_name, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
-        await self._say_ready()
+        await self._publish_readiness()
         self._server = server
         for address in self._settings.admin_listen:
             if address.is_name:
@@ -138,9 +138,9 @@ class AdminServer:
     async def _watch_readiness(self) -> None:
         while True:
             await asyncio.sleep(_READY_INTERVAL_S)
-            await self._say_ready()
+            await self._publish_readiness()
 
-    async def _say_ready(self) -> None:
+    async def _publish_readiness(self) -> None:
         """Tell the health service whether the server is ready.
 
         The health service notifies its clients only when the status changes.
@@ -209,7 +209,7 @@ def _health_of(host: Host) -> int:
     return statuses.SERVING if host.is_ready() else statuses.NOT_SERVING
 
 
-class _Gate(grpc.aio.ServerInterceptor):
+class _AuthInterceptor(grpc.aio.ServerInterceptor):
     """Answers health checks, and rejects other calls unless they have a valid secret.
 
     Both health checks and rejections use streaming handlers. With a unary handler, gRPC would first

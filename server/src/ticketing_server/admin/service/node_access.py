@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from ticketing_server.admin.service.host import CantDo, ClusterInfo, MemberInfo, NodeInfo
+from ticketing_server.admin.service.host import ClusterInfo, MemberInfo, NodeInfo, OperationFailed
 from ticketing_server.cluster.values import ClusterStatus, MemberStatus
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.raft.state import FOLLOWER, LEADER
@@ -24,7 +24,7 @@ _LOG_NOT_APPLIED = (
 
 
 class DriverKeeper:
-    """Implements `host.Keeper` for a `NodeDriver`."""
+    """Implements `host.NodeAccess` for a `NodeDriver`."""
 
     def __init__(self, driver: NodeDriver, *, is_alone: bool) -> None:
         """`is_alone` is true for a standalone durable server."""
@@ -53,10 +53,10 @@ class DriverKeeper:
         )
 
     def transfer(self, slot: int | None) -> None:
-        """Start transferring leadership, or raise CantDo if the transfer can't be started."""
+        """Start transferring leadership, or raise OperationFailed if that isn't possible."""
         if not self._driver.node.transfer(slot, clock_ns()):
             who_can = "no other node can" if slot is None else f"slot {slot} can't"
-            raise CantDo(
+            raise OperationFailed(
                 f"{who_can} become the leader now, because only a connected voter can; see:"
                 " ticketing-admin status"
             )
@@ -69,16 +69,16 @@ class DriverKeeper:
     async def snapshot(self) -> bytes:
         """Take a snapshot of the current state, and return the snapshot file's contents.
 
-        Raise CantDo on failure.
+        Raise OperationFailed on failure.
         """
         if not self._driver.node.readiness.has_been_current:
-            raise CantDo(_LOG_NOT_APPLIED if self._is_alone else _NO_LEADER_YET)
+            raise OperationFailed(_LOG_NOT_APPLIED if self._is_alone else _NO_LEADER_YET)
         try:
             return await self._driver.snapshot_now()
         except TimeoutError:
-            raise CantDo("the snapshot took too long; see the server's log") from None
+            raise OperationFailed("the snapshot took too long; see the server's log") from None
         except RuntimeError as error:
-            raise CantDo(f"{error}; see the server's log") from None
+            raise OperationFailed(f"{error}; see the server's log") from None
 
 
 def _role(status: ClusterStatus) -> _Role:

@@ -8,12 +8,13 @@ from typing import Literal
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.service import answers
 from ticketing_server.admin.service.actions import REASON_CHARS_MAX, Actions, Refusal
-from ticketing_server.admin.service.host import CantDo, Host
+from ticketing_server.admin.service.host import Host, OperationFailed
 from ticketing_server.dispatcher.interface import Page
 from ticketing_server.driver.logger import Value
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 
-LIMIT_DEFAULT, LIMIT_MAX = 100, 5_000
+LIMIT_DEFAULT = 100
+LIMIT_MAX = 5_000
 CHUNK_BYTES = 256 * 1024
 
 
@@ -69,18 +70,19 @@ class AdminService:
         self, request: pb.TakeSnapshotRequest, caller: str
     ) -> AsyncIterator[pb.TakeSnapshotResponse]:
         """Take a snapshot, and yield the snapshot file in chunks."""
-        keeper = self._host.keeper
-        if keeper is None:
+        node = self._host.node
+        if node is None:
             raise Refusal(
                 "FAILED_PRECONDITION",
                 "there are no backups in memory mode; start the server with --data-dir",
             )
         self._log("take_snapshot", caller)
         # Report the state from before the snapshot, because later changes may be missing from it.
-        state, behind = self._state(), keeper.why_behind()
+        state = self._state()
+        behind = node.why_behind()
         try:
-            file = await keeper.snapshot()
-        except CantDo as error:
+            file = await node.snapshot()
+        except OperationFailed as error:
             raise Refusal("ABORTED", str(error)) from None
         yield pb.TakeSnapshotResponse(
             state=state, size=len(file), data=file[:CHUNK_BYTES], behind=behind
@@ -100,7 +102,8 @@ class AdminService:
         request: pb.ListTicketsRequest | pb.ListWaitersRequest,
     ) -> Page:
         """Build a page of tickets or waiters incrementally."""
-        limit, key = _limit(request.limit), _filter(request.key)
+        limit = _limit(request.limit)
+        key = _filter(request.key)
         await self._host.turn()
         walk = self._host.dispatcher.walk(what, request.after, limit, key)
         return await self._host.walker.finish(walk)

@@ -140,11 +140,12 @@ class ClientSocket(asyncio.Protocol):
             )
         )
         size = len(data)
-        fits = size <= SMALL_READ_BYTES or size <= self._room()
+        fits = size <= SMALL_READ_BYTES or size <= self._input_budget()
         if fits and not self._unfed and not is_late:
             self._feed(self.number, data, server.turn_ns or server.begin_turn())
             return
-        self._unfed, self._fed = self._unfed[self._fed :] + data, 0
+        self._unfed = self._unfed[self._fed :] + data
+        self._fed = 0
         if not is_late:
             self._feed_part()
         if self._unfed:
@@ -182,17 +183,18 @@ class ClientSocket(asyncio.Protocol):
             return True
         return is_readable(connected)
 
-    def _room(self) -> int:
+    def _input_budget(self) -> int:
         """Return how many bytes may be passed to the dispatcher in this event loop iteration."""
-        server, dispatcher = self._server, self._server.dispatcher
+        server = self._server
+        dispatcher = self._server.dispatcher
         left = max(server.feeds_until - dispatcher.received_bytes, 0)
-        room = min(server.share_bytes, dispatcher.part_bytes(self.number), left)
-        return min(room, V3_PART_BYTES) if self.peer.protocol == 3 else room
+        budget = min(server.share_bytes, dispatcher.part_bytes(self.number), left)
+        return min(budget, V3_PART_BYTES) if self.peer.protocol == 3 else budget
 
     def _feed_part(self) -> None:
         """Pass buffered data to the dispatcher, up to the limit for this event loop iteration."""
         server = self._server
-        end = self._fed + self._room()
+        end = self._fed + self._input_budget()
         part = self._unfed[self._fed : end]
         if end < len(self._unfed):
             self._fed = end
@@ -231,7 +233,7 @@ class ClientSocket(asyncio.Protocol):
             self._server.dispatcher.resume(self.number, self._server.begin_turn())
             self._server.busy[self] = None
 
-    def read_on(self) -> None:
+    def continue_reading(self) -> None:
         """Pass the next chunk of buffered data to the dispatcher.
 
         Once the buffer is empty, resume reading from the socket. If the client has disconnected by
@@ -319,7 +321,8 @@ class ClientSocket(asyncio.Protocol):
     def shed(self) -> None:
         """Close the connection and drop its buffers, to free their memory."""
         self.is_shed = True
-        self._unfed, self._fed = b"", 0
+        self._unfed = b""
+        self._fed = 0
         self._server.begin_turn()
         self._server.dispatcher.shed(self.number)
         if (connected := self._socket()) is not None:
@@ -353,14 +356,16 @@ class MeteredTlsSocket(ClientSocket):
     def data_received(self, data: bytes) -> None:
         """See `ClientSocket.data_received`."""
         if len(data) > self._longest_read:
-            growth, self._longest_read = len(data) - self._longest_read, len(data)
+            growth = len(data) - self._longest_read
+            self._longest_read = len(data)
             self._server.buffered(_TLS_COPIES * growth)
         ClientSocket.data_received(self, data)
 
     def _write(self, data: bytes) -> None:
         self.transport.write(data)
         if len(data) > self._longest_write:
-            growth, self._longest_write = len(data) - self._longest_write, len(data)
+            growth = len(data) - self._longest_write
+            self._longest_write = len(data)
             self._server.buffered(_TLS_COPIES * growth)
 
     def buffered_bytes(self) -> int:

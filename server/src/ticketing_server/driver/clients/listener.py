@@ -118,7 +118,7 @@ class Server:
         self.v3_addresses: list[Address] = []
         self.sockets: dict[int, ClientSocket] = {}
         self.busy: OrderedDict[ClientSocket, None] = OrderedDict()
-        """The connections on which to call `read_on` at the end of this event loop iteration."""
+        """The connections whose `continue_reading` is due after this event loop iteration."""
         self.share_bytes = _TURN_BYTES
         self.loop: asyncio.AbstractEventLoop
         self.tls = tls
@@ -128,7 +128,7 @@ class Server:
         self._listeners: list[Listener] = []
         self._arrived: deque[tuple[socket.socket, Any, Listener]] = deque()
         """Connections without TLS that the server has accepted but has not yet greeted."""
-        self._greets = False
+        self._is_greeting_scheduled = False
         self._accepting: Crowd[asyncio.Future[Any]] = Crowd()
         """The connections without a transport: each one's turn in `_tls_queue`, or its task."""
         self._next_number = 1
@@ -247,8 +247,10 @@ class Server:
             self.dispatcher.discount_stall(now_ns - self._stalls_at_ns, now_ns)
         outputs, deadline_ns = self.end_turn(now_ns)
         self._stalls_at_ns = NEVER if deadline_ns is None else now_ns + _GAP_NS_MAX
-        if self._after_turn is not None and self._after_turn() != self.reads_clients:
-            self._read_clients(not self.reads_clients)
+        if self._after_turn is not None:
+            should_read = self._after_turn()
+            if should_read != self.reads_clients:
+                self._set_reading(should_read)
         sockets = self.sockets
         for output in outputs:
             number, data, close = output
@@ -263,7 +265,7 @@ class Server:
         if self._guard is not None:
             self._guard.end_turn(now_ns)
         if self.busy and self.reads_clients:
-            self._read_on()
+            self._read_busy_clients()
         if deadline_ns is not None and (self._timer is None or deadline_ns < self._timer_ns):
             self._arm(deadline_ns, now_ns)
         if self._on_event is not None:
@@ -275,21 +277,22 @@ class Server:
         # A lost connection stays with the dispatcher only until its last input has been handled.
         return client is None or client.has_input()
 
-    def _read_on(self) -> None:
+    def _read_busy_clients(self) -> None:
         """Process input from the busy connections one by one, stopping if time runs out."""
-        busy, begun_ns = self.busy, clock_ns()
+        busy = self.busy
+        begun_ns = clock_ns()
         left = len(busy)
         while left and clock_ns() - begun_ns < TURN_NS:
             if self.dispatcher.received_bytes >= self.feeds_until:
                 break
             client, _ = busy.popitem(last=False)
-            client.read_on()
+            client.continue_reading()
             left -= 1
         self.share_bytes = max(SMALL_READ_BYTES, _TURN_BYTES // max(len(busy), 1))
         if left:
             self.begin_turn()
 
-    def _read_clients(self, reads: bool) -> None:
+    def _set_reading(self, reads: bool) -> None:
         """Pause or resume reading from all clients, depending on dispatcher load."""
         self.reads_clients = reads
         for client in self.sockets.values():
@@ -400,8 +403,8 @@ class Server:
                 self._queue_for_tls(accepted, listener.peer(address, True))
             else:
                 self._arrived.append((accepted, address, listener))
-        if not self._greets:
-            self._greets = True
+        if not self._is_greeting_scheduled:
+            self._is_greeting_scheduled = True
             self.loop.call_soon(self._greet_newest)
 
     def _greet_newest(self) -> None:
@@ -422,7 +425,7 @@ class Server:
                 continue
             greeted += 1
             self._begin(accepted, listener.peer(address, False))
-        self._greets = bool(arrived)
+        self._is_greeting_scheduled = bool(arrived)
         if arrived:
             self.loop.call_soon(self._greet_newest)
 
@@ -453,12 +456,15 @@ class Server:
 
     def _new_client(self, peer: Peer) -> ClientSocket:
         is_metered = peer.transport == "tls" and self._guard is not None
+        socket_type = MeteredTlsSocket if is_metered else ClientSocket
+        number = self._next_number
         self._next_number += 1
-        return (MeteredTlsSocket if is_metered else ClientSocket)(self, self._next_number - 1, peer)
+        return socket_type(self, number, peer)
 
     def greet(self, accepted: socket.socket, peer: Peer) -> None:
         """Serve a new connection on this server, beginning with its TLS handshake if it has one."""
-        client, is_tls = self._new_client(peer), peer.transport == "tls"
+        client = self._new_client(peer)
+        is_tls = peer.transport == "tls"
         tls_options = {"ssl": self.tls, "ssl_handshake_timeout": _YEAR_S} if is_tls else {}
         if not tls_options:
             client.greet(accepted)
@@ -503,13 +509,13 @@ class Server:
     def _pause_accepting(self, listener: Listener, error: OSError) -> None:
         """Briefly stop accepting connections. Existing connections are unaffected."""
         self.loop.remove_reader(listener.socket.fileno())
-        self.loop.call_later(_ACCEPT_PAUSE_S, self._go_on_accepting, listener)
+        self.loop.call_later(_ACCEPT_PAUSE_S, self._resume_accepting, listener)
         self._log_file_limit(explain(error))
 
     def _log_file_limit(self, text: str) -> None:
         if self._on_event is not None:
             self._on_event(Event("limit_reached", {"resource": "files", "text": text}))
 
-    def _go_on_accepting(self, listener: Listener) -> None:
+    def _resume_accepting(self, listener: Listener) -> None:
         if listener in self._listeners:
             self.loop.add_reader(listener.socket.fileno(), self._accept, listener)

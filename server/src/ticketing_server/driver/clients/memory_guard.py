@@ -20,7 +20,7 @@ _TURN_INPUT_MIN = 16_384
 _TURN_INPUT_MAX = 65_536
 _TURN_INPUT_OF_NODES = 32_768
 """Twice what a log entry takes. More would only make a holder's renewal wait in the queue."""
-_LOOK_NS = 50_000_000
+_KEYS_CHECK_INTERVAL_NS = 50_000_000
 
 
 class Buffers(Protocol):
@@ -50,7 +50,7 @@ class MemoryGuard:
         self._count_at = plan.buffered_bytes
         """The value of `Dispatcher.sent_bytes` above which the buffers must be counted again."""
         self.relays: Callable[[], Collection[Buffers]] = tuple
-        self._look_at_ns = 0
+        self._check_keys_at_ns = 0
         self._has_lowered_waiters = False
         server.feeds_until = self._turn_input
 
@@ -60,8 +60,8 @@ class MemoryGuard:
         self._server.feeds_until = dispatcher.received_bytes + self._turn_input
         if dispatcher.sent_bytes > self._count_at:
             self._count()
-        if now_ns >= self._look_at_ns:
-            self._look_at_ns = now_ns + _LOOK_NS
+        if now_ns >= self._check_keys_at_ns:
+            self._check_keys_at_ns = now_ns + _KEYS_CHECK_INTERVAL_NS
             if isinstance(dispatcher, MemoryDispatcher):
                 self._charge_extra_keys(dispatcher, now_ns)
             elif isinstance(dispatcher, Serving):
@@ -78,7 +78,8 @@ class MemoryGuard:
         self._count_at -= self._plan.connection_bytes
 
     def _count(self) -> None:
-        server, cap = self._server, self._plan.buffered_bytes
+        server = self._server
+        cap = self._plan.buffered_bytes
         # A lost connection stays in `busy` until its input has been handled.
         clients = {*server.sockets.values(), *server.busy}
         sizes = [(relay.buffered_bytes(), relay) for relay in self.relays()]
@@ -97,7 +98,8 @@ class MemoryGuard:
         self._count_at = server.dispatcher.sent_bytes + cap - total
 
     def _size_of(self, client: ClientSocket) -> int:
-        return client.buffered_bytes() + self._plan.connection_bytes * client.lingering
+        closing_bytes = self._plan.connection_bytes if client.lingering else 0
+        return client.buffered_bytes() + closing_bytes
 
     def _charge_extra_keys(self, dispatcher: MemoryDispatcher, now_ns: int) -> None:
         """Let held keys above their limit take the place of waiters.

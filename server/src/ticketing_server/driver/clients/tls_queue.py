@@ -23,7 +23,7 @@ from ticketing_server.protocol import constants_gen as c
 TIMEOUT_S = c.HANDSHAKE_TIMEOUT_MS / 1000
 """How long a connection may take to send its first byte, and then to finish its handshake."""
 _BEGUN_PER_TURN_MAX = 64
-_LOOKS_PER_TURN = 256
+_HANG_UP_CHECKS_PER_TURN = 256
 
 Turn = asyncio.Future[None]
 """A connection's turn to begin its handshake."""
@@ -31,7 +31,8 @@ Turn = asyncio.Future[None]
 
 def begun_per_turn(tls: ssl.SSLContext) -> int:
     """Return how many handshakes can begin in half of `TURN_NS`, by trying a few in memory."""
-    client, costs_ns = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), []
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    costs_ns = []
     for _ in range(3):
         hello = ssl.MemoryBIO()
         with suppress(ssl.SSLError):
@@ -40,7 +41,8 @@ def begun_per_turn(tls: ssl.SSLContext) -> int:
         with suppress(ssl.SSLError):
             tls.wrap_bio(hello, ssl.MemoryBIO(), server_side=True).do_handshake()
         costs_ns.append(time.thread_time_ns() - begun_ns)
-    return max(1, min(TURN_NS // 2 // max(min(costs_ns), 1), _BEGUN_PER_TURN_MAX))
+    cost_ns = max(min(costs_ns), 1)
+    return max(1, min(TURN_NS // 2 // cost_ns, _BEGUN_PER_TURN_MAX))
 
 
 class TlsQueue:
@@ -85,18 +87,19 @@ class TlsQueue:
             self._loop.call_soon(self._begin_newest)
 
     def _begin_newest(self) -> None:
-        ready, room = self._ready, self.per_turn
+        ready = self._ready
+        budget = self.per_turn
         # The oldest may never get a turn, and would use up descriptors after they have hung up.
-        for _ in range(min(len(ready), _LOOKS_PER_TURN)):
+        for _ in range(min(len(ready), _HANG_UP_CHECKS_PER_TURN)):
             if not self._is_gone(next(iter(ready))):
                 break
             ready.popitem(last=False)
-        for _ in range(min(len(ready), _LOOKS_PER_TURN)):
+        for _ in range(min(len(ready), _HANG_UP_CHECKS_PER_TURN)):
             turn, _ = ready.popitem()
             if not self._is_gone(turn):
                 turn.set_result(None)
-                room -= 1
-                if not room:
+                budget -= 1
+                if not budget:
                     break
         self._is_due = bool(ready)
         if ready:

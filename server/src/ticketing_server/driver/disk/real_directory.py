@@ -129,8 +129,9 @@ class RealDirectory:
         segment = self._segment
         if segment is None:
             return False
+        name, status = segment
         try:
-            is_same = os.path.samestat(os.stat(f"{self._path}/{segment[0]}"), segment[1])
+            is_same = os.path.samestat(os.stat(f"{self._path}/{name}"), status)
         except OSError as error:
             is_same = error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ESTALE)
         return not is_same
@@ -190,7 +191,8 @@ class RealDirectory:
         if len(data) <= _PIECE:
             _write(fd, offset, data)
             return
-        view, pace = memoryview(data), Pace(fd, _PIECE)
+        view = memoryview(data)
+        pace = Pace(fd, _PIECE)
         for begin in range(0, len(data), _PIECE):
             _write(fd, offset + begin, view[begin : begin + _PIECE])
             pace.changed(_PIECE)

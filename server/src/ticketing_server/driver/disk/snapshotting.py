@@ -82,7 +82,8 @@ def _read_result(child: subprocess.Popen[bytes]) -> tuple[bytes, bytes]:
         # Read both pipes at once, so that the subprocess can't block on a full one.
         problem = reader.submit(child.stderr.read)
         length = int.from_bytes(child.stdout.read(_LENGTH_BYTES), "big")
-        file, checksum = child.stdout.read(length), child.stdout.read()
+        file = child.stdout.read(length)
+        checksum = child.stdout.read()
     if child.returncode != 0 or not checksum:
         lines = problem.result().decode(errors="replace").strip().splitlines()
         raise SnapshotFailed(lines[-1] if lines else f"exit code {child.returncode}")

@@ -89,7 +89,8 @@ class Writer:
         self._other_threads: list[Thread] = []
         """Other threads that write to the directory. Protected by `_other_threads_lock`."""
         self._other_threads_lock = Lock()
-        store.in_background, store.outwait = self._in_background, self._outwait
+        store.in_background = self._in_background
+        store.outwait = self._outwait
         self._thread = Thread(target=self._run, name="wal", daemon=True)
         self._thread.start()
 
@@ -123,9 +124,8 @@ class Writer:
                 elif done is not None:
                     self._call_back(done, error)
                 return
-            self._jobs.put(
-                _Call(lambda: self._mark(mark, drop_below), done and partial(done, None))
-            )
+            on_stored = None if done is None else partial(done, None)
+            self._jobs.put(_Call(lambda: self._mark(mark, drop_below), on_stored))
 
         if self._start("snapshot", stage) is None:
             self._jobs.put(_Call(stage, None))

@@ -12,7 +12,7 @@ from ticketing_server.driver.clients.sockets import has_input
 from ticketing_server.driver.descriptors import KEPT_FOR_HANDSHAKES, explain, most_connections
 from ticketing_server.driver.peers.connection import Channel
 from ticketing_server.driver.peers.host import PeerHost
-from ticketing_server.driver.peers.tls import speaks
+from ticketing_server.driver.peers.tls import wait_for_first_byte
 from ticketing_server.settings.addresses import Address
 
 HANDSHAKES_MAX = 64
@@ -29,7 +29,7 @@ class Acceptor:
         greet: Callable[[socket.socket, str], Awaitable[None]],
         handshaking: Collection[Channel],
     ) -> None:
-        """`greet` gets each connection that speaks, and its address.
+        """`greet` gets each connection that has sent a byte, and its address.
 
         It turns them into channels, which stay in `handshaking` until they are admitted.
         """
@@ -70,23 +70,26 @@ class Acceptor:
                 loop.remove_reader(sock.fileno())
                 loop.call_later(_PAUSE_S, self._resume, sock)
                 text = f"no connection from a peer can be accepted: {explain(error)}"
-                self._host.peer_event("limit_reached", {"resource": "files"}, text)
+                self._host.peer_event("warning", "limit_reached", {"resource": "files"}, text)
             return
         accepted.setblocking(False)
-        self._make_room(most_connections(accepted.fileno(), HANDSHAKES_MAX, KEPT_FOR_HANDSHAKES))
+        self._evict(most_connections(accepted.fileno(), HANDSHAKES_MAX, KEPT_FOR_HANDSHAKES))
         task = loop.create_task(self._serve(accepted, str(Address(*address[:2]))))
         self._silent[accepted] = task
         self._tasks.add(task)
         task.add_done_callback(partial(self._ended, accepted))
 
-    def _make_room(self, most: int) -> None:
+    def _evict(self, most: int) -> None:
         """Close connections until fewer than `most` are left.
 
-        A peer speaks at once, so silent ones go first.
+        A peer sends its first byte at once, so silent ones go first.
         """
-        channels = [it for it in self._handshaking if not it.is_dialed and not it.reason]
+        channels = [
+            channel for channel in self._handshaking if not channel.is_dialed and not channel.reason
+        ]
         while len(self._silent) + len(self._greeting) + len(channels) >= most:
-            if silent := next((it for it in self._silent if not has_input(it)), None):
+            silent = next((sock for sock in self._silent if not has_input(sock)), None)
+            if silent is not None:
                 self._silent.pop(silent).cancel()
             elif len(channels) > len(self._greeting):
                 channels.pop(0).close("too many open handshakes")
@@ -95,7 +98,7 @@ class Acceptor:
                 tasks.pop(next(iter(tasks))).cancel()
 
     async def _serve(self, accepted: socket.socket, where: str) -> None:
-        if await speaks(accepted):
+        if await wait_for_first_byte(accepted):
             self._greeting[accepted] = self._silent.pop(accepted)
             await self._greet(accepted, where)
         else:

@@ -74,7 +74,7 @@ class Peers(Protocol):
         """Handle a new measurement of a round trip."""
 
     def answered(self, channel: Channel, asked_ns: int) -> bool:
-        """Record a peer's answer to a question from `asked_ns`."""
+        """Record a peer's answer to a handshake or an echo that began at `asked_ns`."""
 
     def refused(self, channel: Channel, refused: PeerRefused) -> None:
         """Log why a connection was rejected."""
@@ -88,7 +88,7 @@ class Peers(Protocol):
     def check_identity(self, pair: Pair) -> bool:
         """Return whether the peer's cluster id is compatible, and disconnect the peer if not."""
 
-    def event(self, name: str, where: str, text: str, **fields: object) -> None:
+    def event(self, level: str, name: str, where: str, text: str, **fields: object) -> None:
         """Log an event about the peer at address `where`."""
 
 
@@ -227,7 +227,7 @@ class Channel(asyncio.Protocol):
             self._bad(error)
 
     def _bad(self, error: frames.BadFrame) -> None:
-        self._peers.event("peer_bad_frame", self.where, str(error))
+        self._peers.event("warning", "peer_bad_frame", self.where, str(error))
         self.close(str(error))
 
     def eof_received(self) -> bool:
@@ -277,7 +277,10 @@ class Channel(asyncio.Protocol):
         if self.transport is not None:
             # During connection setup, use `close` to flush remaining data, such as a rejection
             # reason. After setup, use `abort` to discard the data, because the peer may be dead.
-            self.transport.close() if self.pair is None else self.transport.abort()
+            if self.pair is None:
+                self.transport.close()
+            else:
+                self.transport.abort()
 
 
 class _Upload:
@@ -294,12 +297,12 @@ class Pair:
 
     def __init__(self, peers: Peers, control: Channel, bulk: Channel) -> None:
         """Pair up two connections. Both must be to the same peer."""
-        said = control.hello
+        peer = control.hello
         self._peers = peers
         self.control = control
         self.bulk = bulk
-        self.slot = said.slot
-        self.hello = said.peer_hello()
+        self.slot = peer.slot
+        self.hello = peer.peer_hello()
         self.ahead_ms = 0
         """How far the peer's wall clock was ahead of this node's when it last sent its time."""
         self.round_trip = RoundTrip()
@@ -330,7 +333,8 @@ class Pair:
 
         Cancel any upload of an older snapshot.
         """
-        sent, meta = self._upload, message.snapshot
+        sent = self._upload
+        meta = message.snapshot
         if sent and (sent.message.snapshot, sent.message.term) == (meta, message.term):
             return
         self._upload = _Upload(message, file)
@@ -384,7 +388,9 @@ class Pair:
             return
         message = frames.decode(kind, body, self.hello.node_id, self._peers.settings.node_id)
         if isinstance(message, frames.Incoming):
-            self._incoming, self._chunks, self._chunks_size = message, [], 0
+            self._incoming = message
+            self._chunks = []
+            self._chunks_size = 0
         else:
             self._peers.host.message(message)
 
@@ -399,7 +405,8 @@ class Pair:
             raise frames.BadFrame("a file is longer than announced")
         if self._chunks_size == incoming.size:
             file = b"".join(self._chunks)
-            self._incoming, self._chunks = None, []
+            self._incoming = None
+            self._chunks = []
             self._peers.host.snapshot(incoming.message, file)
 
     def _on_identity(self, body: bytes) -> None:

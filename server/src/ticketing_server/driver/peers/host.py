@@ -41,8 +41,8 @@ class PeerHost(Protocol):
     def met_other_cluster(self, hello: Hello) -> None:
         """Called when a node has the right secret but belongs to another cluster."""
 
-    def peer_event(self, name: str, fields: dict[str, object], text: str) -> None:
-        """Log an event for operators."""
+    def peer_event(self, level: str, name: str, fields: dict[str, object], text: str) -> None:
+        """Log an event for operators. `level` is one of `logger.LEVELS`."""
 
 
 class RelayHost(Protocol):

@@ -107,6 +107,9 @@ def _resolve(host: str) -> _Answer:
         return explain(error)
     except ValueError as error:
         return str(error)
-    # A link-local IPv6 address is usable only with its scope.
-    found = (f"{at[0]}%{at[3]}" if len(at) == 4 and at[3] else str(at[0]) for *_, at in infos)
+    found = []
+    for *_, address in infos:
+        # A link-local IPv6 address is usable only with its scope.
+        scope_id = address[3] if len(address) == 4 else 0
+        found.append(f"{address[0]}%{scope_id}" if scope_id else str(address[0]))
     return tuple(dict.fromkeys(found))

@@ -20,9 +20,10 @@ def tls_options(tls: ssl.SSLContext | None) -> dict[str, Any]:
     return {} if tls is None else {"ssl": tls, "ssl_handshake_timeout": HANDSHAKE_S}
 
 
-async def speaks(accepted: socket.socket) -> bool:
+async def wait_for_first_byte(accepted: socket.socket) -> bool:
     """Wait for a connection's first byte. Return False if none arrives, as from a health probe."""
-    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    is_readable = asyncio.Event()
     loop.add_reader(accepted.fileno(), is_readable.set)
     try:
         with suppress(TimeoutError):

@@ -45,7 +45,8 @@ from ticketing_server.settings.addresses import Address
 
 DIAL_S = 1.5
 """The connect timeout for each IP address. It includes the TLS handshake, but not DNS."""
-RETRY_S = (0.05, 0.5)
+RETRY_MIN_S = 0.05
+RETRY_MAX_S = 0.5
 """The minimum and maximum delay between connection attempts, in seconds."""
 LASTED_S = 1.0
 """After an attempt or a connection that lasted this long, the delay starts at its minimum again.
@@ -59,6 +60,7 @@ BEAT_S = 0.5
 SECRETS_DIFFER_S = 3 * REFUSED_RETRY_S
 """How long a refused secret is remembered. The refused node tries again within this time."""
 _LIVE_BEATS = 3
+"""A peer counts as alive until it has been silent for this many ping intervals."""
 _DIAL_AGAIN = "an earlier process of the peer was still connected"
 
 
@@ -76,7 +78,8 @@ class Peers:
         self.addresses: tuple[Address, ...] = ()
         self._pairs: dict[int, Pair] = {}
         self._by_node: dict[int, Pair] = {}
-        self._halves: dict[tuple[int, int, int], Channel] = {}
+        self._unpaired: dict[tuple[int, int, int], Channel] = {}
+        """The authenticated connections that await their partner, by slot, run and pair id."""
         self._handshaking: dict[Channel, None] = {}
         """The connections that aren't admitted: in their handshake, waiting, or told to stop."""
         self._copies = Copies()
@@ -92,8 +95,8 @@ class Peers:
         self.addresses = tuple(Address(*sock.getsockname()[:2]) for sock in bound)
         self._acceptor.start(bound)
         for slot in range(self.settings.slot + 1, len(self.settings.addresses)):
-            self._run(self._dial_on(slot))
-        self._run(self._beat_on())
+            self._run(self._dial_loop(slot))
+        self._run(self._ping_loop())
 
     async def stop(self) -> None:
         """Close all connections and the listening sockets."""
@@ -103,7 +106,7 @@ class Peers:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         for pair in list(self._pairs.values()):
             pair.end("this node stops")
-        for channel in [*self._handshaking, *self._halves.values()]:
+        for channel in [*self._handshaking, *self._unpaired.values()]:
             channel.close("this node stops")
         await asyncio.sleep(0)
 
@@ -131,7 +134,7 @@ class Peers:
             self.relays.secret_removed()
         self.keys = keys
         paired = [end for pair in self._pairs.values() for end in (pair.control, pair.bulk)]
-        for channel in [*self._handshaking, *self._halves.values(), *paired]:
+        for channel in [*self._handshaking, *self._unpaired.values(), *paired]:
             channel.check_secret(keys.secrets)
 
     def identity_changed(self) -> None:
@@ -167,7 +170,11 @@ class Peers:
         return 0 if pair is None else pair.round_trip.peer_to_majority_ns
 
     def echoed(self) -> None:
-        """Update the node's extra after a peer has answered an echo."""
+        """Report the round trip to a quorum, after a peer has answered an echo.
+
+        The node derives its timeout extension from it, which lengthens the election timeout and
+        the leader lease on a slow network.
+        """
         round_trips = (pair.round_trip for pair in self._pairs.values())
         self.host.measured(lately_to_majority(round_trips, len(self.settings.addresses)))
 
@@ -236,7 +243,7 @@ class Peers:
         except OSError as error:
             accepted.close()
             if tls is not None:
-                self.event("peer_refused", where, tls_reason(error), reason="tls")
+                self.event("warning", "peer_refused", where, tls_reason(error), reason="tls")
         except asyncio.CancelledError:
             accepted.close()
             raise
@@ -245,7 +252,8 @@ class Peers:
         return Handshake(self._hello, self.keys.secrets, dialed=dialed)
 
     def _hello(self, channel: int, pair: int) -> Hello:
-        settings, own = self.settings, self.host.hello()
+        settings = self.settings
+        own = self.host.hello()
         return Hello(
             channel,
             pair,
@@ -264,18 +272,20 @@ class Peers:
             protection=settings.protection,
         )
 
-    async def _dial_on(self, slot: int) -> None:
+    async def _dial_loop(self, slot: int) -> None:
         address = self.settings.addresses[slot]
-        name = PeerName(address, lambda text: self.event("peer_dns", str(address), text, slot=slot))
+        name = PeerName(
+            address, lambda text: self.event("warning", "peer_dns", str(address), text, slot=slot)
+        )
         self._names[slot] = name
-        pause_s = RETRY_S[0]
+        pause_s = RETRY_MIN_S
         while True:
             begun_s = self.loop.time()
             was_refused = await self._dial(slot, name)
             if self.loop.time() - begun_s > LASTED_S:
-                pause_s = RETRY_S[0]
+                pause_s = RETRY_MIN_S
             await asyncio.sleep(REFUSED_RETRY_S if was_refused else pause_s)
-            pause_s = min(2 * pause_s, RETRY_S[1])
+            pause_s = min(2 * pause_s, RETRY_MAX_S)
 
     async def _dial(self, slot: int, name: PeerName) -> bool:
         """Connect to a peer, and wait until the connection closes.
@@ -287,9 +297,9 @@ class Peers:
         except Unresolved as error:
             self._log_unreachable(slot, [error], [])
             return False
-        drawn = int.from_bytes(os.urandom(8), "big")
+        pair_id = int.from_bytes(os.urandom(8), "big")
         dialed = await asyncio.gather(
-            *(self._connect_any(hosts, slot, channel, drawn) for channel in (CONTROL, BULK)),
+            *(self._connect_any(hosts, slot, channel, pair_id) for channel in (CONTROL, BULK)),
             return_exceptions=True,
         )
         channels = [channel for channel in dialed if isinstance(channel, Channel)]
@@ -323,21 +333,23 @@ class Peers:
             return
         if self._unreachable.get(slot) != text:
             self._unreachable[slot] = text
-            self.event("peer_unreachable", str(self.settings.addresses[slot]), text, slot=slot)
+            self.event(
+                "warning", "peer_unreachable", str(self.settings.addresses[slot]), text, slot=slot
+            )
 
     async def _connect_any(
-        self, hosts: Sequence[str], slot: int, channel: int, drawn: int
+        self, hosts: Sequence[str], slot: int, channel: int, pair_id: int
     ) -> Channel:
         """Connect to the first of a peer's IP addresses that can be reached."""
         for host in hosts[:-1]:
             try:
-                return await self._connect(host, slot, channel, drawn)
+                return await self._connect(host, slot, channel, pair_id)
             except OSError as error:
                 if isinstance(error, HANG_UPS):
                     raise
-        return await self._connect(hosts[-1], slot, channel, drawn)
+        return await self._connect(hosts[-1], slot, channel, pair_id)
 
-    async def _connect(self, host: str, slot: int, channel: int, drawn: int) -> Channel:
+    async def _connect(self, host: str, slot: int, channel: int, pair_id: int) -> Channel:
         address = self.settings.addresses[slot]
         tls = self.keys.dial_tls
         options: dict[str, Any] = tls_options(tls)
@@ -345,14 +357,14 @@ class Peers:
             options["server_hostname"] = address.host
         async with asyncio.timeout(DIAL_S):
             _, protocol = await self.loop.create_connection(
-                lambda: Channel(self, self._handshake((channel, drawn, slot)), str(address)),
+                lambda: Channel(self, self._handshake((channel, pair_id, slot)), str(address)),
                 host,
                 address.port,
                 **options,
             )
         return protocol
 
-    async def _beat_on(self) -> None:
+    async def _ping_loop(self) -> None:
         while True:
             await asyncio.sleep(BEAT_S)
             for pair in list(self._pairs.values()):
@@ -372,38 +384,40 @@ class Peers:
 
         Each peer has two connections, which are paired up once both have been authenticated.
         """
-        said = channel.hello
-        if said.channel == RELAY:
+        peer = channel.hello
+        if peer.channel == RELAY:
             # A relay is neither half of a pair nor evidence of a copy.
             self._accept_relay(channel)
             return
-        if self.answered(channel, channel.opened_ns):
+        is_copy = self.answered(channel, channel.opened_ns)
+        if is_copy:
             return
-        old = self._pairs.get(said.slot)
+        old = self._pairs.get(peer.slot)
         is_live = old is not None and old.control.silent_beats < _LIVE_BEATS
-        if old is not None and is_live and old.control.hello.run != said.run:
+        if old is not None and is_live and old.control.hello.run != peer.run:
             self._turn_away(channel, old)
             return
         self._handshaking.pop(channel, None)
-        key = (said.slot, said.run, said.pair)
-        other = self._halves.pop(key, None)
-        if other is None or other.hello.channel == said.channel:
+        key = (peer.slot, peer.run, peer.pair)
+        other = self._unpaired.pop(key, None)
+        if other is None or other.hello.channel == peer.channel:
             if other is not None:
                 other.close("the peer connected again")
-            self._halves[key] = channel
-            self.loop.call_later(HANDSHAKE_S, self._close_half, key, channel)
+            self._unpaired[key] = channel
+            self.loop.call_later(HANDSHAKE_S, self._close_unpaired, key, channel)
             return
         if old is not None:
             old.end("the peer connected again")
-        ends = (channel, other) if said.channel == CONTROL else (other, channel)
-        pair = Pair(self, *ends)
+        control, bulk = (channel, other) if peer.channel == CONTROL else (other, channel)
+        pair = Pair(self, control, bulk)
         self._pairs[pair.slot] = pair
         self._by_node[pair.hello.node_id] = pair
         if self.check_identity(pair):
             self._unreachable.pop(pair.slot, None)
-            self.event("peer_up", pair.control.where, "", slot=pair.slot)
+            self.event("info", "peer_up", pair.control.where, "", slot=pair.slot)
             own = self.host.hello()
-            if not pair.control.has_presented(identity := (own.cluster_id, own.is_empty)):
+            identity = (own.cluster_id, own.is_empty)
+            if not pair.control.has_presented(identity):
                 # This node's identity changed during the handshake.
                 pair.send_identity(*identity)
             self.host.peer_up(pair.hello)
@@ -411,54 +425,58 @@ class Peers:
 
     def _turn_away(self, channel: Channel, old: Pair) -> None:
         """Handle a connection for a slot in which another process has just been heard."""
-        said = channel.hello
-        if old.hello.node_id == said.node_id and old.hello.extras is not None:
+        peer = channel.hello
+        if old.hello.node_id == peer.node_id and old.hello.extras is not None:
             # This is a restart, unless the earlier process still answers.
             old.measure(self.to_majority_ns(self.settings.slot))
             self.loop.call_later(_LIVE_BEATS * BEAT_S, channel.close, _DIAL_AGAIN)
             return
-        reason = f"another node of slot {said.slot} is already connected"
-        if old.hello.node_id == said.node_id:
-            reason = f"{_two_processes(said)}; stop both, and replace the node"
+        reason = f"another node of slot {peer.slot} is already connected"
+        if old.hello.node_id == peer.node_id:
+            reason = f"{_two_processes(peer)}; stop both, and replace the node"
         channel.was_refused = True
         channel.transport.write(frames.frame(frames.REFUSED, reason.encode()))
-        self.event("peer_refused", channel.where, reason, reason="double")
+        self.event("error", "peer_refused", channel.where, reason, reason="double")
         channel.close(reason)
 
     def _waiting(self, node_id: int) -> list[Channel]:
         """Return a node's authenticated connections that are neither admitted nor refused."""
-        return [it for it in self._handshaking if it.is_accepted and it.hello.node_id == node_id]
+        return [
+            channel
+            for channel in self._handshaking
+            if channel.is_accepted and channel.hello.node_id == node_id
+        ]
 
     def answered(self, channel: Channel, asked_ns: int) -> bool:
         """Record a peer's answer to a handshake or an echo. Return True if the peer is a copy.
 
         Nobody can tell the original from the copy, so all its processes are then told to stop.
         """
-        said = channel.hello
-        if not self._copies.answered(said, asked_ns, clock_ns()):
+        peer = channel.hello
+        if not self._copies.answered(peer, asked_ns, clock_ns()):
             return False
-        reason = f"{_two_processes(said)}; both are told to stop, so replace the node"
-        self.event("peer_refused", channel.where, reason, reason="double")
-        order = Reverted(self.settings.node_id, said.node_id, COPIED_TERM)
-        for waiting in self._waiting(said.node_id):
+        reason = f"{_two_processes(peer)}; both are told to stop, so replace the node"
+        self.event("error", "peer_refused", channel.where, reason, reason="double")
+        order = Reverted(self.settings.node_id, peer.node_id, COPIED_TERM)
+        for waiting in self._waiting(peer.node_id):
             # The peer reads the order only once both of its connections are open.
             waiting.was_refused = True
             waiting.write(frames.encode(order))
             self.loop.call_later(HANDSHAKE_S, waiting.close, reason)
         self.send(order)
-        self.disconnect(said.node_id, reason)
+        self.disconnect(peer.node_id, reason)
         return True
 
-    def _close_half(self, key: tuple[int, int, int], channel: Channel) -> None:
-        if self._halves.get(key) is channel:
+    def _close_unpaired(self, key: tuple[int, int, int], channel: Channel) -> None:
+        if self._unpaired.get(key) is channel:
             channel.close("the other connection of the pair is missing")
 
     def gone(self, channel: Channel) -> None:
         """Unregister a closed connection."""
         self._handshaking.pop(channel, None)
-        for key, half in list(self._halves.items()):
+        for key, half in list(self._unpaired.items()):
             if half is channel:
-                del self._halves[key]
+                del self._unpaired[key]
 
     def pair_ended(self, pair: Pair, reason: str) -> None:
         """Remove a peer's pair of connections, and report that the peer is down."""
@@ -468,7 +486,7 @@ class Peers:
                 self.relays.peer_down(pair.slot)
         if self._by_node.get(pair.hello.node_id) is pair:
             del self._by_node[pair.hello.node_id]
-            self.event("peer_down", pair.control.where, reason, slot=pair.slot)
+            self.event("warning", "peer_down", pair.control.where, reason, slot=pair.slot)
             self.host.peer_down(pair.hello.node_id)
         for waiting in self._waiting(pair.hello.node_id):
             waiting.close(_DIAL_AGAIN)
@@ -480,26 +498,28 @@ class Peers:
         """
         own = self._hello(CONTROL, 0)
         hello = pair.hello
-        said = pair.control.hello._replace(cluster_id=hello.cluster_id, is_empty=hello.is_empty)
-        problem = other_cluster(own, said) or mismatch(own, said)
+        peer = pair.control.hello._replace(cluster_id=hello.cluster_id, is_empty=hello.is_empty)
+        problem = other_cluster(own, peer) or mismatch(own, peer)
         if problem is not None:
-            self.event("peer_refused", pair.control.where, problem[1], reason=problem[0])
-            pair.end(problem[1])
-            if problem[0] == OTHER_CLUSTER:
-                self.host.met_other_cluster(said)
+            reason, text = problem
+            self.event("warning", "peer_refused", pair.control.where, text, reason=reason)
+            pair.end(text)
+            if reason == OTHER_CLUSTER:
+                self.host.met_other_cluster(peer)
         return problem is None
 
     def refused(self, channel: Channel, refused: PeerRefused) -> None:
         """Log why a connection was rejected."""
-        self.event("peer_refused", channel.where, str(refused), reason=refused.reason)
+        self.event("warning", "peer_refused", channel.where, str(refused), reason=refused.reason)
+        # A REFUSED frame has no code, so only its text tells that the peer refused our secret.
         if str(refused).endswith(SECRETS_DIFFER):
             self._secrets_differ_until_s = time.monotonic() + SECRETS_DIFFER_S
         if refused.reason == OTHER_CLUSTER:
             self.host.met_other_cluster(channel.hello)
 
-    def event(self, name: str, where: str, text: str, **fields: object) -> None:
+    def event(self, level: str, name: str, where: str, text: str, **fields: object) -> None:
         """Log an event about the peer at address `where`."""
-        self.host.peer_event(name, {"peer": where, **fields}, text)
+        self.host.peer_event(level, name, {"peer": where, **fields}, text)
 
 
 def _two_processes(hello: Hello) -> str:

@@ -87,7 +87,10 @@ class End(asyncio.Protocol):
         if self.other is not None and self.other.is_open:
             to = self.other.transport
             with suppress(*_CLOSED):
-                to.write_eof() if to.can_write_eof() else to.close()
+                if to.can_write_eof():
+                    to.write_eof()
+                else:
+                    to.close()
 
     def abort(self) -> None:
         """Close the connection immediately."""
@@ -140,7 +143,8 @@ class ToClient(End):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Join the two connections, and send the leader's greeting."""
         super().connection_made(transport)
-        self.other, self._leader.other = self._leader, self
+        self.other = self._leader
+        self._leader.other = self
         self.transport.write(self._leader.opening.unread)
 
     def data_received(self, data: bytes) -> None:

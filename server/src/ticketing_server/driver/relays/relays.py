@@ -45,7 +45,9 @@ class Relays:
     """Both ends of a node's relays. Call its methods only from its event loop."""
 
     def __init__(self, server: Server, peers: Peers, serving: Serving) -> None:
-        self._server, self._peers, self._serving = server, peers, serving
+        self._server = server
+        self._peers = peers
+        self._serving = serving
         self._rules = serving.redirects.relaying
         self._leader = self._rules.leader
         self._pipes: dict[Pipe, asyncio.Task[bool]] = {}
@@ -55,7 +57,7 @@ class Relays:
         self._hosts: list[str] = []
         """The leader's IP addresses, until a dial fails."""
         self._failures = 0
-        self._in_line: deque[End] = deque()
+        self._throttled: deque[End] = deque()
 
     @property
     def pipes(self) -> Collection[Pipe]:
@@ -72,8 +74,10 @@ class Relays:
         if not self._peers.takes_relays(slot):
             return False
         self.check_leader()
-        clients, limit = sum(self._serving.welcomed.values()), self._server.limits.connections
-        host, opening = host_of(peer.address), len(self._opening)
+        clients = sum(self._serving.welcomed.values())
+        limit = self._server.limits.connections
+        host = host_of(peer.address)
+        opening = len(self._opening)
         lifetime_ns = self._rules.begin(host, clients, limit, clock_ns(), opening)
         if lifetime_ns is None:
             return False
@@ -90,7 +94,8 @@ class Relays:
         """Carry a connection to its end. Return False if the leader has sent no greeting."""
         server = self._server
         if failure := await self._dial(pipe.leader, peer, slot):
-            self._hosts, self._failures = [], self._failures + 1
+            self._hosts = []
+            self._failures = self._failures + 1
             self._rules.dial_failed(clock_ns())
             self._log("relay_failed", peer, slot, text=failure)
             return False
@@ -116,7 +121,8 @@ class Relays:
 
     async def _dial(self, leader: ToLeader, peer: Peer, slot: int) -> str:
         """Connect to the leader, and wait for its greeting. Return why that failed, or ""."""
-        address, tls = self._peers.settings.addresses[slot], self._peers.keys.dial_tls
+        address = self._peers.settings.addresses[slot]
+        tls = self._peers.keys.dial_tls
         options = tls_options(tls)
         if tls is not None:
             options["server_hostname"] = address.host
@@ -142,14 +148,16 @@ class Relays:
             address = self._peers.settings.addresses[slot]
             # The peer connections report problems with DNS, and so does a failed dial.
             name = self._names.setdefault(slot, PeerName(address, lambda _: None))
-            found, in_use = await name.addresses(), self._peers.connected_host(slot)
+            found = await name.addresses()
+            in_use = self._peers.connected_host(slot)
             self._hosts = sorted(found, key=lambda host: host != in_use)
         return self._hosts[self._failures % len(self._hosts)]
 
     def _ended(
         self, pipe: Pipe, accepted: socket.socket, peer: Peer, task: asyncio.Task[bool]
     ) -> None:
-        is_wanted = self._pipes.pop(pipe, None) is not None and not task.cancelled()
+        was_open = self._pipes.pop(pipe, None) is not None
+        is_wanted = was_open and not task.cancelled()
         self._opening.discard(pipe)
         self._rules.end(host_of(peer.address), clock_ns())
         pipe.abort()
@@ -163,14 +171,14 @@ class Relays:
     def _on_read(self, end: End, size: int) -> None:
         if size > SMALL_READ_BYTES:
             end.pause()
-            if not self._in_line:
+            if not self._throttled:
                 self._server.loop.call_soon(self._resume_some)
-            self._in_line.append(end)
+            self._throttled.append(end)
         self._server.buffered(_BUFFERED_PER_READ * size)
 
     def _resume_some(self) -> None:
         # A TLS connection may deliver its buffered input at once, and so get in line again.
-        line = self._in_line
+        line = self._throttled
         due = [line.popleft() for _ in range(min(len(line), _LARGE_READS_PER_TURN))]
         if line:
             self._server.loop.call_soon(self._resume_some)
@@ -204,7 +212,8 @@ class Relays:
     def close(self) -> None:
         """Close this follower's relays."""
         pipes, self._pipes = self._pipes, {}
-        self._hosts, self._failures = [], 0
+        self._hosts = []
+        self._failures = 0
         for pipe, task in pipes.items():
             task.cancel()
             pipe.abort()
