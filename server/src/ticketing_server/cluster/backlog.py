@@ -41,11 +41,15 @@ class Backlog:
             self._bytes -= entry.size
         return entry
 
-    def sendable(self, messages: list[Message], *, is_paused: bool = False) -> list[Message]:
-        """Return the messages, less the acknowledgements if paused or the backlog is too large.
+    def sendable(self, messages: list[Message], *, is_throttled: bool = False) -> list[Message]:
+        """Return the messages, less the acknowledgements if throttled or too far behind.
 
         The leader asks again after each heartbeat.
         """
-        if self._bytes <= BYTES_MAX and not is_paused:
+        if self._bytes <= BYTES_MAX and not is_throttled:
             return messages
-        return [it for it in messages if not (isinstance(it, AppendReply) and it.accepted)]
+        return [
+            message
+            for message in messages
+            if not (isinstance(message, AppendReply) and message.accepted)
+        ]

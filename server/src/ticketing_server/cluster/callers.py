@@ -1,4 +1,4 @@
-"""Finds out whether clients send their next request as soon as they have a reply.
+"""Detects closed-loop callers, which send their next request as soon as they have a reply.
 
 Such callers are served fastest if they all share one log entry. Left alone, they split into two
 groups, and each waits for the other's commit before its own begins. The leader therefore waits a
@@ -18,10 +18,10 @@ WAIT_SHARE = 0.75
 WAIT_MAX_NS = 4_000_000
 _WATCHED_MAX = 8
 """How many of an entry's callers are watched, at most."""
-_TRUST_MAX = 12
-_TRUST_NEEDED = 8
-_MISS = 2
-"""A miss lowers the trust by this much, and a hit raises it by 1."""
+_CONFIDENCE_MAX = 12
+_CONFIDENCE_NEEDED = 8
+_MISS_PENALTY = 2
+"""A miss lowers the confidence by this much, and a hit raises it by 1."""
 
 
 class Callers:
@@ -36,7 +36,7 @@ class Callers:
         self.until_ns = 0
         """When the wait for them ends."""
         self._connections = connections
-        self._trust = 0
+        self._confidence = 0
         self._commit_ns = 0
         """A moving average of the time from proposing an entry to answering it."""
         self._watched: Replies = []
@@ -56,13 +56,13 @@ class Callers:
             self._watched_ns = (now_ns, self.until_ns)
 
     def _judge(self) -> None:
-        """Raise the trust if all watched callers came back in time, and lower it otherwise."""
+        """Raise the confidence if all watched callers came back in time, and lower it otherwise."""
         from_ns, until_ns = self._watched_ns
         for number, _ in self._watched:
             connection = self._connections.get(number)
             if connection is None or not from_ns < connection.heard_ns <= until_ns:
-                self._trust = max(self._trust - _MISS, 0)
+                self._confidence = max(self._confidence - _MISS_PENALTY, 0)
                 break
         else:
-            self._trust = min(self._trust + 1, _TRUST_MAX)
-        self.are_in_step = self._trust >= _TRUST_NEEDED
+            self._confidence = min(self._confidence + 1, _CONFIDENCE_MAX)
+        self.are_in_step = self._confidence >= _CONFIDENCE_NEEDED

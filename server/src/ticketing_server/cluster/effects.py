@@ -136,7 +136,8 @@ class Interpreter:
         if effects.after_sync:
             self._waiting.append(_Waiting(effects.after, effects.after_sync))
         if effects.compacted is not None:
-            self._unstored, self._installed_by = effects.compacted, None
+            self._unstored = effects.compacted
+            self._installed_by = None
             io.store_snapshot(*effects.compacted, effects.base_index)
         if effects.make_snapshot is not None:
             io.make_snapshot(effects.make_snapshot)

@@ -24,7 +24,8 @@ def paused_start(
     No kind of log entry can pause grants, but every release reads a pause from an image.
     """
     replica = Replica()
-    replica.index, replica.term = 1, FOUNDING_TERM
+    replica.index = 1
+    replica.term = FOUNDING_TERM
     replica.table.begin_term(Term(FOUNDING_TERM, Limits(), 0, 0, table_version), 0)
     replica.table.hold_grants_until(grace_ms * MS)
     meta = Snapshot(replica.index, replica.term, replica.stamp, configuration)

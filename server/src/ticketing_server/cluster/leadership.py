@@ -53,7 +53,7 @@ class Leadership:
         return self._raft.role == LEADER and self._raft.term == term
 
     @property
-    def is_handing_over(self) -> bool:
+    def is_transferring(self) -> bool:
         """Whether this node is transferring its leadership."""
         return self._raft.role == LEADER and self._raft.transfer_target is not None
 
@@ -73,7 +73,8 @@ class Leadership:
         # This method is on the hot path, so its result is cached until one of these values changes.
         key = (leader, self._members.hellos.get(leader), raft.history.changed_at)
         if key != self._cache_key:
-            self._cache_key, self._cached = key, self._describe(leader)
+            self._cache_key = key
+            self._cached = self._describe(leader)
         return self._cached
 
     def _describe(self, leader: int) -> LeaderInfo:

@@ -1,4 +1,4 @@
-"""Keeps a node's log within its limit, by slowing it down while a snapshot is late.
+"""Keeps a node's log within its limit, by throttling it while a snapshot is late.
 
 The limit applies to the applied entries that no stored snapshot covers. The other entries are
 bounded by Raft's windows and the backlog, and no snapshot could free them. See "Why the log has a
@@ -14,12 +14,17 @@ from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol import formats_gen as formats
 from ticketing_server.raft.messages import Entry
 
-DUE, LATE, SLOWED, NEARLY_FULL, FULL = range(4, 9)
-"""How much of the limit is used, in eighths."""
-_LASTS_NS = 15 * 10**9
-"""A slowed log grows at the rate that would use up its remaining room in this time."""
-_LEAST_ROOM_PART = 64
-"""The rate stops falling at this part of the limit, because renewals must still get through."""
+# Thresholds of the log's disk usage, in eighths of its limit.
+SNAPSHOT_DUE = 4
+LATE = 5
+THROTTLED = 6
+NEARLY_FULL = 7
+FULL = 8
+
+_THROTTLE_HORIZON_NS = 15 * 10**9
+"""A throttled log grows at the rate that would use up its free space in this time."""
+_MIN_FREE_DIVISOR = 64
+"""The rate stops falling once the limit divided by this is free, so that renewals get through."""
 _RECORD_BYTES = 64
 _GROUP_BYTES = formats.SECTOR_BYTES + 128
 """The most that the log adds to the entries of one write, for its header and padding."""
@@ -32,7 +37,7 @@ class LogRoom:
         """`file_bytes` is the size of the stored snapshot or 0, and `stored_index` ends the log."""
         self.position = 0
         """The disk space of all entries that this process has applied."""
-        self.until_ns = 0
+        self.throttled_until_ns = 0
         """The node takes no new entries before this time."""
         self._policy = policy
         self._stored_index = stored_index
@@ -51,8 +56,8 @@ class LogRoom:
 
     @property
     def eighths(self) -> int:
-        """How much of the limit is used."""
-        return 8 * (self.position - self._covered) // self._limit
+        """The disk usage in eighths of the limit, rounded down."""
+        return FULL * (self.position - self._covered) // self._limit
 
     def count(self, entry: Entry) -> None:
         """Count an applied entry."""
@@ -66,15 +71,18 @@ class LogRoom:
 
     def cover(self, position: int, file_bytes: int) -> None:
         """Record that a snapshot is stored, which was begun at this `position`."""
-        self._covered, self.until_ns = position, 0
+        self._covered = position
+        self.throttled_until_ns = 0
         # If the table has shrunk, the entries since the snapshot must not exceed the new limit.
         kept = min(self._limit, 2 * (self.position - position))
         self._limit = max(self._limit_for(file_bytes), kept)
 
     def saved(self, entries: Sequence[Entry], now_ns: int) -> None:
-        """Note a write. If the log is slowed, delay the next entries for as long as these take."""
+        """Note a write. If the log is throttled, delay the next one in proportion to its size."""
         self._group_ends.append(entries[-1].index)
-        if self.eighths >= SLOWED:
+        if self.eighths >= THROTTLED:
             size = _GROUP_BYTES + sum(entry.size + _RECORD_BYTES for entry in entries)
-            room = max(self.left, self._limit // _LEAST_ROOM_PART)
-            self.until_ns = max(self.until_ns, now_ns) + size * _LASTS_NS // room
+            free_bytes = max(self.left, self._limit // _MIN_FREE_DIVISOR)
+            self.throttled_until_ns = (
+                max(self.throttled_until_ns, now_ns) + size * _THROTTLE_HORIZON_NS // free_bytes
+            )

@@ -41,7 +41,7 @@ class Membership:
         self._settings = settings
         self._raft = raft
         self._entropy = entropy
-        self._met = settings.cluster_id
+        self._known_cluster_id = settings.cluster_id
         """The id of the cluster that this node belongs to or has contacted, if any."""
         self._has_stored_id = bool(settings.cluster_id)
         self._id_to_store = b""
@@ -63,9 +63,9 @@ class Membership:
         return raft.configuration.cluster_id if raft.stable_index >= _FOUNDING_INDEX else b""
 
     @property
-    def met(self) -> bytes:
+    def known_cluster_id(self) -> bytes:
         """The id of the cluster that this node belongs to or has contacted, if any."""
-        return self._met
+        return self._known_cluster_id
 
     def slot_of(self, node: int) -> int | None:
         """Return a node's slot, or None if the node isn't a member."""
@@ -98,9 +98,10 @@ class Membership:
         if hello.node_id not in self.hellos:
             self._raft.reconnected(hello.node_id)
         self.hellos[hello.node_id] = hello
-        self._met = self._met or hello.cluster_id
+        self._known_cluster_id = self._known_cluster_id or hello.cluster_id
         if hello.cluster_id and not self._has_stored_id:
-            self._has_stored_id, self._id_to_store = True, hello.cluster_id
+            self._has_stored_id = True
+            self._id_to_store = hello.cluster_id
         # A peer can have a cluster id but no log, if it stopped after saving the id and before
         # saving the first entry.
         if hello.is_empty:
@@ -170,18 +171,18 @@ class Membership:
         """
         founded = decode_founding(message.entry.payload)
         is_named = founded.holder(self._settings.slot) == self._settings.node_id
-        is_known = self._met in (b"", founded.cluster_id)
+        is_known = self._known_cluster_id in (b"", founded.cluster_id)
         if is_named and is_known and self._raft.found(message.entry, now_ns):
-            self._met = founded.cluster_id
+            self._known_cluster_id = founded.cluster_id
             self._on_founded(None)
 
     def found_with(self, snapshot: Snapshot, file: bytes, now_ns: int) -> None:
         """Like `found`, for a cluster that begins with a snapshot."""
         founded = snapshot.configuration
         has_me = founded.holder(self._settings.slot) == self._settings.node_id
-        may_join = has_me and self._met in (b"", founded.cluster_id)
+        may_join = has_me and self._known_cluster_id in (b"", founded.cluster_id)
         if may_join and self._raft.found_with(snapshot, now_ns):
-            self._met = founded.cluster_id
+            self._known_cluster_id = founded.cluster_id
             self._on_founded(file)
 
     def founding_messages(self, now_ns: int) -> list[Found | InstallSnapshot]:
@@ -197,7 +198,7 @@ class Membership:
         if settings.slot != _FOUNDER:
             if raft.configuration.holder(_FOUNDER) in self.hellos:
                 return []
-        elif self.is_empty and not self._met:
+        elif self.is_empty and not self._known_cluster_id:
             self._found_together(now_ns)
         first = raft.snapshot if raft.snapshot and raft.snapshot.index == _FOUNDING_INDEX else None
         if not self._founding_due_ns or not self.cluster_id or (raft.log.base_index and not first):
@@ -229,9 +230,10 @@ class Membership:
     def _found(self, members: tuple[tuple[int, int], ...], slots: int, now_ns: int) -> None:
         words = [next(self._entropy) for _ in range(CLUSTER_ID_BYTES // _WORD_BYTES)]
         cluster_id = b"".join(word.to_bytes(_WORD_BYTES, "big") for word in words)
-        self._met = cluster_id
+        self._known_cluster_id = cluster_id
         # Only the founder is sure to see all members. The first leader may not.
-        configuration, version = Configuration(cluster_id, members, slots), self.table_version()
+        configuration = Configuration(cluster_id, members, slots)
+        version = self.table_version()
         asked = [hello.extras.restart_grace_ms for hello in self.hellos.values() if hello.extras]
         if grace_ms := max([self._settings.restart_grace_ms, *asked]):
             self.found_with(*paused_start(configuration, version, grace_ms), now_ns)

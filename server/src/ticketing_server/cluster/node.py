@@ -53,9 +53,9 @@ from ticketing_server.table.python.table import PythonTable
 
 _TOKENS_PER_MS_BITS = 20
 _UPGRADE_PENDING = "the table version can't rise until every node is upgraded and connected"
-_RISEN = "the table version has risen; older releases can't join or open this data any more"
+_VERSION_RISEN = "the table version has risen; older releases can't join or open this data any more"
 _FOUNDED = "all nodes were empty, so they have founded a new cluster, which knows no older tickets"
-_TWO = (
+_TWO_CLUSTERS = (
     "a node of another cluster answers at a peer's address, and neither cluster gives way, so both"
     " may grant the same keys; stop all nodes of one of them"
 )
@@ -129,12 +129,13 @@ class ClusterNode:
             self.replica,
             policy or SnapshotPolicy(),
             len(snapshot or b""),
-            (settings.slot, settings.slots),
+            settings.slot,
+            settings.slots,
         )
-        self.log_room = self._snapshots.room
+        self.log_room = self._snapshots.log_usage
         self._eighths = 0
-        """How much of the log's limit was used at the last look."""
-        self._shortage = ""
+        """The log's disk usage at the last check, in eighths of its limit."""
+        self._disk_shortage = ""
         """Why the driver can't let the log grow, if it can't."""
         self._file_to_install: bytes | None = None
         """The latest snapshot file from the leader, held until it is handed to the driver."""
@@ -144,7 +145,7 @@ class ClusterNode:
         """The peers to disconnect from at the end of the turn, and the reasons."""
         self._stop: Stop | None = None
         """Set if a peer has shown that this node must stop. Nothing more is applied."""
-        self._peers_checked_in = 0
+        self._peers_checked_term = 0
         """The log's last term when the peers' versions were checked, or 0 if one has connected."""
         self.members.found_alone(now_ns)
         self.successor.update(self.replica)
@@ -194,7 +195,8 @@ class ClusterNode:
         try:
             meta, replica = read or snapshot_file.read(file, type(self.table))
         except ValueError as error:
-            meta, problem = None, str(error)
+            meta = None
+            problem = str(error)
         if meta != message.snapshot:
             self.serving.add_event("snapshot_refused", text=problem)
             self._disconnect[message.sender] = _SNAPSHOT_REJECTED
@@ -215,9 +217,9 @@ class ClusterNode:
     def peer_up(self, hello: PeerHello, now_ns: int) -> None:
         """Record that a peer has connected, or has updated the details in its hello message."""
         self.members.up(hello, now_ns)
-        self._peers_checked_in = 0
+        self._peers_checked_term = 0
         if hello.extras is not None:
-            self.successor.learn(hello.extras.succession, self.members.met)
+            self.successor.learn(hello.extras.succession, self.members.known_cluster_id)
 
     def met_other_cluster(self, hello: PeerHello) -> None:
         """Handle a peer that has the cluster secret, but belongs to another cluster."""
@@ -226,7 +228,9 @@ class ClusterNode:
             self._stop = self._stop or stop
         elif must_stop(hello, own) is None:
             cluster = hello.cluster_id.hex()
-            self.serving.add_event("two_clusters", slot=hello.slot, cluster=cluster, text=_TWO)
+            self.serving.add_event(
+                "two_clusters", slot=hello.slot, cluster=cluster, text=_TWO_CLUSTERS
+            )
 
     def peer_down(self, node_id: int, now_ns: int) -> None:
         """Record that a peer has disconnected. Messages in flight may be lost."""
@@ -262,8 +266,8 @@ class ClusterNode:
         self._snapshots.is_requested = True
 
     def disk_full(self, is_full: bool, now_ns: int, cause: str = DISK_FULL) -> None:
-        """Record whether the log has no room for more entries, and the cause."""
-        self._shortage = cause if is_full else ""
+        """Record whether the log has no free space for more entries, and the cause."""
+        self._disk_shortage = cause if is_full else ""
         if not is_full and self._eighths >= log_room.FULL:
             is_full, cause = True, _LOG_FULL
         self.raft.disk_full(is_full=is_full, now_ns=now_ns)
@@ -275,7 +279,7 @@ class ClusterNode:
 
     def log_gone(self, now_ns: int) -> None:
         """Refuse all requests of a single server, including those that will never be synced."""
-        self._shortage = LOG_GONE
+        self._disk_shortage = LOG_GONE
         self._snapshots.log_is_bad()
         self.raft.disk_full(is_full=True, now_ns=now_ns)
         self.serving.set_full(True, LOG_GONE, self._proposals.take_unsynced())
@@ -316,7 +320,7 @@ class ClusterNode:
     @property
     def is_making_snapshot(self) -> bool:
         """Whether a snapshot has been started, and is not finished yet."""
-        return self._snapshots.is_under_way
+        return self._snapshots.is_in_progress
 
     @property
     def reserved_bytes(self) -> int | None:
@@ -344,7 +348,7 @@ class ClusterNode:
         return self.serving.queue.requests + len(self._proposals)
 
     def hello(self) -> PeerHello:
-        """Return what this node tells a peer about itself."""
+        """Return what this node tells a peer about itself, which the spec calls its `card`."""
         settings = self.settings
         return PeerHello(
             settings.node_id,
@@ -369,11 +373,13 @@ class ClusterNode:
         """
         raft, serving = self.raft, self.serving
         raft.is_leaving = serving.draining and not self.settings.is_durable_alone
-        self._see_room(now_ns)
+        self._check_log_usage(now_ns)
         raft.tick(now_ns)
         serving.prepare_turn(now_ns)
-        if (term := raft.term if raft.role == LEADER else 0) != self._leading_term:
-            self._proposals, self._leading_term = Proposals(raft, self._callers), term
+        term = raft.term if raft.role == LEADER else 0
+        if term != self._leading_term:
+            self._proposals = Proposals(raft, self._callers)
+            self._leading_term = term
             if term:
                 self._begin_term(term, max(now_ns, raft.now_ns))
         founded = self.members.founding_messages(now_ns)
@@ -385,37 +391,40 @@ class ClusterNode:
         backlog = self._backlog
         backlog.add(effects.committed)
         install, self._file_to_install = self._file_to_install, None
-        is_paused = self._is_paused()
+        is_throttled = self._is_throttled()
         if effects.save is not None and effects.save.entries:
             self.log_room.saved(effects.save.entries, now_ns)
         return NodeEffects(
             effects.save,
-            (*founded, *backlog.sendable(effects.now, is_paused=is_paused)),
-            tuple(backlog.sendable(effects.after_sync, is_paused=is_paused)),
+            (*founded, *backlog.sendable(effects.now, is_throttled=is_throttled)),
+            tuple(backlog.sendable(effects.after_sync, is_throttled=is_throttled)),
             effects.after,
             install,
             disconnect=self._take_disconnects(),
             met_cluster=self.members.take_met_cluster(),
         )
 
-    def _see_room(self, now_ns: int) -> None:
+    def _check_log_usage(self, now_ns: int) -> None:
         """Treat a log that has reached its limit like a full disk."""
-        before, self._eighths = self._eighths, self.log_room.eighths
+        before = self._eighths
+        self._eighths = self.log_room.eighths
         if before < log_room.NEARLY_FULL <= self._eighths:
             self.serving.add_event("log_limit", text=_LOG_NEARLY_FULL)
-        if (before >= log_room.FULL) != (self._eighths >= log_room.FULL) and not self._shortage:
-            if before < log_room.FULL:
+        was_full = before >= log_room.FULL
+        is_full = self._eighths >= log_room.FULL
+        if was_full != is_full and not self._disk_shortage:
+            if is_full:
                 self.serving.add_event("log_limit", text=_LOG_FULL)
             self.disk_full(False, now_ns)
 
-    def _is_paused(self) -> bool:
+    def _is_throttled(self) -> bool:
         """Return whether a leader proposes no requests, and a follower acknowledges nothing."""
-        return self.raft.now_ns < self.log_room.until_ns
+        return self.raft.now_ns < self.log_room.throttled_until_ns
 
     def _take_disconnects(self) -> tuple[tuple[int, str], ...]:
         # The table version changes only together with the term of the log's last entry.
-        if self.raft.log.last_term != self._peers_checked_in:
-            self._peers_checked_in = self.raft.log.last_term
+        if self.raft.log.last_term != self._peers_checked_term:
+            self._peers_checked_term = self.raft.log.last_term
             self._disconnect |= dict.fromkeys(self._versions.old_peers(self.replica), _TOO_OLD)
         if not self._disconnect:
             return ()
@@ -437,7 +446,8 @@ class ClusterNode:
     def _effects_of_applying(self, now_ns: int) -> NodeEffects:
         """Return any snapshot, log compaction or shutdown actions."""
         make_snapshot = self._snapshots.advance(now_ns)
-        compacted, stop = self._snapshots.take_compacted(), self._why_stop()
+        compacted = self._snapshots.take_compacted()
+        stop = self._why_stop()
         succession = self.successor.take_changed()
         if make_snapshot is None and compacted is None and succession is None and stop is None:
             return NO_EFFECTS
@@ -460,9 +470,9 @@ class ClusterNode:
 
     def _wake_at(self, now_ns: int, timers_ns: int) -> int | None:
         wake_at = min(timers_ns, self._proposals.wake_ns(self.serving.queue))
-        if self._is_paused():
-            wake_at = min(wake_at, self.log_room.until_ns)
-        if not self._snapshots.is_under_way:
+        if self._is_throttled():
+            wake_at = min(wake_at, self.log_room.throttled_until_ns)
+        if not self._snapshots.is_in_progress:
             wake_at = min(wake_at, self._snapshots.retry_ns)
         self._tick_waits = False
         tick_at = self._tick_at(now_ns) if self._leading_term else NEVER
@@ -487,7 +497,7 @@ class ClusterNode:
         if version < self.settings.table_version:
             self.serving.add_event("upgrade_pending", table_version=version, text=_UPGRADE_PENDING)
         elif version > self._versions.of_log(self.replica):
-            self.serving.add_event("table_version", version=version, text=_RISEN)
+            self.serving.add_event("table_version", version=version, text=_VERSION_RISEN)
         self.serving.begin_term(term, version)
         payload = entries.encode_noop(limits, grace_ms, floor, version)
         self.raft.propose(payload, now_ns, NOOP)
@@ -495,7 +505,7 @@ class ClusterNode:
 
     def _propose(self, now_ns: int) -> None:
         """Propose the queued requests, and a TICK entry if one is due."""
-        if self.serving.queue.size and not self._is_paused():
+        if self.serving.queue.size and not self._is_throttled():
             self._proposals.propose(self.serving.queue, self.table, now_ns)
         if now_ns < self._no_tick_before_ns:
             return
@@ -504,7 +514,7 @@ class ClusterNode:
 
     def _has_to_propose(self) -> bool:
         queue = self.serving.queue
-        return queue.size > 0 and not self._is_paused() and self._proposals.is_due(queue)
+        return queue.size > 0 and not self._is_throttled() and self._proposals.is_due(queue)
 
     def _tick_at(self, now_ns: int) -> int:
         # Every entry advances the lock table's clock, so queued requests make a TICK unnecessary.
@@ -526,8 +536,7 @@ class ClusterNode:
             work += self.table.work
 
     def _may_apply(self) -> bool:
-        # The leader replies to clients as it applies entries, so it must first confirm that it is
-        # still the leader.
+        # The leader replies to clients as it applies entries, so it needs the leader lease.
         return self.raft.role != LEADER or self.raft.is_confirmed
 
     def _apply(self, entry: Entry) -> None:

@@ -25,7 +25,7 @@ Below this threshold, new requests may wait until the previous log entry has bee
 then combined into one entry. Without batching, even a light load would keep every node busy syncing
 tiny entries.
 """
-GATHERING_WORK_MIN = 5
+BATCHING_WORK_MIN = 5
 """The minimum amount of in-flight work at which the node starts batching requests.
 
 Below this threshold, requests are proposed immediately, so batching adds no latency on a nearly
@@ -78,13 +78,13 @@ class Proposals:
             return True
         callers = self._callers
         if not callers.are_in_step:
-            return work < GATHERING_WORK_MIN or self._has_gathered()
+            return work < BATCHING_WORK_MIN or self._is_batch_delay_over()
         if self._by_index:
             # A second write would only queue behind the first, and leave the callers in two groups.
-            return raft.stable_index == raft.log.last_index and self._has_gathered()
+            return raft.stable_index == raft.log.last_index and self._is_batch_delay_over()
         return queue.requests >= callers.expected or raft.now_ns >= callers.until_ns
 
-    def _has_gathered(self) -> bool:
+    def _is_batch_delay_over(self) -> bool:
         raft = self._raft
         return raft.cluster_time(raft.now_ns) - raft.log.last_stamp >= GATHER_NS
 
@@ -103,7 +103,8 @@ class Proposals:
                 # When the lock table applies this entry, it will also handle any deadlines that
                 # have passed, so include the cost of that work.
                 work += WORK_PER_TURN
-            ends, term = [], self._raft.term
+            ends = []
+            term = self._raft.term
             for link, kind, _, _, _ in runs:
                 link.term = term
                 if kind == DETACH:

@@ -19,7 +19,7 @@ class Readiness:
         """Start as a node that has not caught up."""
         self._raft = raft
         self._caught_up_at: int | None = None
-        """The entry with which this node drew level with the leader, if it has done so."""
+        """The index at which this node caught up with the leader, if it has done so."""
         self.has_been_current = False
         """Whether the lock table has been up to date at any time since the node started.
 
@@ -32,8 +32,8 @@ class Readiness:
         commit = raft.leader_commit
         if not self.has_been_current and raft.log.term(applied) == raft.term:
             # The snapshot with which a follower has started may be of the current term too.
-            is_level = commit is not None and applied >= commit
-            self.has_been_current = raft.role == LEADER or is_level
+            has_caught_up = commit is not None and applied >= commit
+            self.has_been_current = raft.role == LEADER or has_caught_up
         if raft.role == LEADER:
             self._caught_up_at = 0
         elif commit is None:

@@ -44,7 +44,7 @@ class _Host:
     marks: int = 0
     """How often the host has been marked under the current leader."""
     marked_until_ns: int = 0
-    witness: bytes = b""
+    marked_by: bytes = b""
     """The client that caused the last mark."""
     relays: int = 0
     returns_until_ns: int = 0
@@ -82,7 +82,7 @@ class Relaying:
     def was_stuck(self, name: str, client: bytes, now_ns: int) -> bool:
         """Return whether this client caused its host's last mark. Its next visit renews it."""
         host = self._hosts.get(name, _Host())
-        return host.marks > 0 and host.witness == client and now_ns < host.known_until_ns
+        return host.marks > 0 and host.marked_by == client and now_ns < host.known_until_ns
 
     def mark(self, name: str, now_ns: int, client: bytes = b"") -> bool:
         """Record that a client on this host can't reach the leader.
@@ -92,7 +92,9 @@ class Relaying:
         if now_ns >= self._pruned_ns + SECOND:
             self._pruned_ns = now_ns
             hosts = self._hosts.items()
-            self._hosts = {key: it for key, it in hosts if it.relays or now_ns < it.known_until_ns}
+            self._hosts = {
+                key: host for key, host in hosts if host.relays or now_ns < host.known_until_ns
+            }
         host = self._hosts.get(name)
         if host is None:
             if now_ns < self._settled_ns or len(self._hosts) >= IDLE_HOSTS_MAX + self.relays:
@@ -101,7 +103,7 @@ class Relaying:
         if now_ns < host.marked_until_ns:
             return False
         host.marks += 1
-        host.witness = client
+        host.marked_by = client
         host.marked_until_ns = now_ns + min(_lifetime_ns(host), MARK_NS_MAX)
         host.known_until_ns = host.marked_until_ns + MEMORY_NS
         return host.marks > 1
@@ -115,7 +117,8 @@ class Relaying:
         `opening` is the number of relays that wait for the leader's greeting.
         Unless the result is None, `end` must follow.
         """
-        host, relays = self._hosts.get(name), self.relays + 1
+        host = self._hosts.get(name)
+        relays = self.relays + 1
         if (
             host is None
             or now_ns >= host.marked_until_ns

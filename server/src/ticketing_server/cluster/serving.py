@@ -108,14 +108,14 @@ class Serving(BaseDispatcher):
         """
         self._is_disk_full = False
         self.full_cause = DISK_FULL
-        """Why the log has no room for more entries, if it has none."""
-        self._is_overfull = False
+        """Why the log can't grow. It has a meaning only while that is so."""
+        self._has_too_many_keys = False
         """Whether `check_held_keys` last found more held keys than their limit allows."""
         self.redirects = Redirects()
         self.queue = TurnQueue()
         self._replies: Replies = []
         self._unanswered: set[int] = set()
-        """The connections that were not being read at the last look, and got no reply since."""
+        """The connections that were not being read at the last check, and got no reply since."""
         self._signs_of_life_ns = 0
         self._advertise(self.leader_info)
 
@@ -128,7 +128,8 @@ class Serving(BaseDispatcher):
 
     def install(self, replica: Replica) -> None:
         """Serve from this replica, which comes from a snapshot."""
-        self._replica, self.table = replica, replica.table
+        self._replica = replica
+        self.table = replica.table
         self.table.report_slow_holds(self._limits.slow_hold_ms)
         self.totals.install(replica.table)
 
@@ -137,12 +138,13 @@ class Serving(BaseDispatcher):
         self._event(name, **fields)
 
     def set_full(self, is_full: bool, cause: str, unsynced: Iterable[batches.TurnRun] = ()) -> None:
-        """Record whether the log has no room, and why. If so, a single server refuses requests.
+        """Record whether the log can't grow, and why. If so, a single server refuses requests.
 
         `unsynced` has the requests that were proposed, but will never reach the disk.
         """
         refused_all = self._refuses_all
-        self._is_disk_full, self.full_cause = is_full, cause
+        self._is_disk_full = is_full
+        self.full_cause = cause
         if refused_all and not is_full:
             for connection in self.connections.values():
                 link = connection.link
@@ -191,7 +193,7 @@ class Serving(BaseDispatcher):
 
     def feed(self, connection: int, data: bytes, now_ns: int) -> None:
         """Queue requests without the session's help if the table can; see `Dispatcher.feed`."""
-        fed = None if self._is_overfull else self._direct.get(connection)
+        fed = None if self._has_too_many_keys else self._direct.get(connection)
         if fed is not None and fed.link is not None and not self._is_disk_full:
             session = fed.session
             whole = session.rest + data
@@ -213,7 +215,7 @@ class Serving(BaseDispatcher):
         taken = fed.session.take(data, fed.out)
         if fed.serves and self.term_version < SHARING_VERSION:
             taken = self._refuse_sharing(fed, taken)
-        if self._is_overfull and fed.serves:
+        if self._has_too_many_keys and fed.serves:
             taken = self._refuse_new_keys(fed, link, taken)
         commands = taken.commands
         if commands:
@@ -250,7 +252,7 @@ class Serving(BaseDispatcher):
         """
         table = self.table
         is_up_to_date = 0 < self.leading_term == self._replica.term
-        self._is_overfull = is_up_to_date and table.held_keys > table.limits.held_keys
+        self._has_too_many_keys = is_up_to_date and table.held_keys > table.limits.held_keys
 
     def _refuse_new_keys(self, connection: Connection, link: Link, taken: Taken) -> Taken:
         """Answer the sets that would add a key to the table, and return the other requests.
@@ -267,7 +269,7 @@ class Serving(BaseDispatcher):
         }
         if refused:
             self.check_held_keys()
-        if not (refused and self._is_overfull):
+        if not (refused and self._has_too_many_keys):
             return taken
         self._event("limit_reached", resource="held_keys", limit=self.table.limits.held_keys)
         connection.out += [wire.OVERLOADED + request_id for request_id in refused.values()]
@@ -379,7 +381,7 @@ class Serving(BaseDispatcher):
     # The leader
 
     def update_leader(self, now_ns: int) -> None:
-        """Notify clients if the leader has changed, and stop serving if this node has lost."""
+        """Notify clients if the leader has changed, and stop serving after stepping down."""
         leadership = self._leadership
         leader_info = ALONE if self._is_alone else leadership.leader_at(now_ns)
         changed = leader_info != self.leader_info
@@ -435,7 +437,8 @@ class Serving(BaseDispatcher):
 
         This includes any version 3 clients that are already connected.
         """
-        self.leading_term, self.term_version = term, table_version
+        self.leading_term = term
+        self.term_version = table_version
         if self._is_alone:
             return
         for connection in self.connections.values():
@@ -487,7 +490,7 @@ class Serving(BaseDispatcher):
     @property
     def reads_clients(self) -> bool:
         """Whether the driver may read from clients. If false, all client input is paused."""
-        return not self._leadership.is_handing_over and (
+        return not self._leadership.is_transferring and (
             self._refuses_all or not self.queue.is_full
         )
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.cluster.log_room import DUE, LATE, LogRoom
+from ticketing_server.cluster.log_room import LATE, SNAPSHOT_DUE, LogRoom
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.snapshot_sizes import COST_BYTES, WAITING_SET_BYTES
 from ticketing_server.cluster.values import Compacted, SnapshotPolicy
@@ -19,16 +19,23 @@ from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import Entry, Snapshot
 from ticketing_server.table.deadlines import NEVER
 
-_QUICK_COSTS = 5
+_QUICK_COPY_FACTOR = 5
 """A copy of up to this many times `SnapshotPolicy.copy_cost` is too short to cause an election."""
 _RETRY_NS = 10**9
 
 
-class _Mark(NamedTuple):
+class _InProgress(NamedTuple):
     """The state at which a snapshot was begun."""
 
     entry: int
     checksum: bytes
+    position: int
+
+
+class _Unstored(NamedTuple):
+    """A finished snapshot that isn't on disk yet."""
+
+    compacted: Compacted
     position: int
 
 
@@ -41,12 +48,12 @@ class Snapshots:
         replica: Replica,
         policy: SnapshotPolicy,
         file_bytes: int,
-        turn: tuple[int, int],
+        slot: int,
+        slots: int,
     ) -> None:
         """`file_bytes` is the size of the latest snapshot file, or 0 if there is none.
 
-        `turn` is a pair: this node's slot and the total number of slots. It is used to stagger
-        snapshots across the nodes.
+        This node's `slot` and the number of `slots` stagger the nodes' snapshots.
         """
         self.is_requested = False
         self.diverged = ""
@@ -55,49 +62,49 @@ class Snapshots:
 
         If it is not empty, the process must exit.
         """
-        self.room = LogRoom(policy, file_bytes, raft.log.last_index)
+        self.log_usage = LogRoom(policy, file_bytes, raft.log.last_index)
         self.retry_ns = NEVER
         """When to store the latest snapshot again, if storing it has failed."""
         self._raft = raft
         self._replica = replica
         self._policy = policy
-        self._turn = turn
+        self._slot = slot
+        self._slots = slots
         self._entries = 0
         self._bytes = 0
         self._counted_from = 0
         """The log's position when the last snapshot was begun."""
         self._file_bytes = file_bytes
-        self._mark: _Mark | None = None
+        self._in_progress: _InProgress | None = None
         """The snapshot in progress, if any."""
-        self._copy: _Copy | None = None
+        self._copy: _IncrementalCopy | None = None
         """The in-process copy of the lock table for the current snapshot, if any."""
-        self._is_making = False
+        self._is_worker_busy = False
         """Whether the snapshot subprocess is running."""
         self._compacted: Compacted | None = None
-        self._unstored: tuple[Compacted, int] | None = None
+        self._unstored: _Unstored | None = None
         """The latest snapshot and its position in the log, until it is on disk."""
-        self._is_short_of_room = False
+        self._is_disk_full = False
         self._is_log_bad = False
         """Whether the stored log may be unreadable, so that no snapshot can build on it."""
         self._is_file_bad = False
         """Whether the latest snapshot's file is unusable, and nothing has replaced it yet."""
         if raft.snapshot is None:
-            self._begin_count()
+            self._stagger_counters()
 
-    def _begin_count(self) -> None:
+    def _stagger_counters(self) -> None:
         """Reset the counters that trigger the next snapshot.
 
         Each node starts from different values, based on its slot, so that the nodes don't all take
         snapshots at once.
         """
-        slot, slots = self._turn
-        self._entries = self._policy.entries * slot // slots
-        self._bytes = self._policy.bytes * slot // slots
-        self._counted_from = self.room.position
+        self._entries = self._policy.entries * self._slot // self._slots
+        self._bytes = self._policy.bytes * self._slot // self._slots
+        self._counted_from = self.log_usage.position
 
     def disk_full(self, is_full: bool) -> None:
         """Record whether the disk is full. If it is, a snapshot frees some space."""
-        self._is_short_of_room = is_full
+        self._is_disk_full = is_full
 
     def log_is_bad(self) -> None:
         """Make the next snapshot from memory, and keep no entries behind it."""
@@ -126,7 +133,7 @@ class Snapshots:
         """Count an applied entry towards the snapshot threshold."""
         self._entries += 1
         self._bytes += entry.size
-        self.room.count(entry)
+        self.log_usage.count(entry)
 
     def installed(self, replica: Replica, file_bytes: int) -> None:
         """Record that a snapshot from the leader has replaced the lock table.
@@ -135,16 +142,16 @@ class Snapshots:
         """
         self._replica = replica
         self._file_bytes = file_bytes
-        self._mark = self._copy = self._unstored = None
+        self._in_progress = self._copy = self._unstored = None
         self._is_file_bad = self._is_log_bad = False
         self.retry_ns = NEVER
-        self.room.cover(self.room.position, file_bytes)
-        self._begin_count()
+        self.log_usage.cover(self.log_usage.position, file_bytes)
+        self._stagger_counters()
 
     @property
-    def is_under_way(self) -> bool:
+    def is_in_progress(self) -> bool:
         """Whether a snapshot has been started, and is not finished yet."""
-        return self._mark is not None
+        return self._in_progress is not None
 
     @property
     def is_copying(self) -> bool:
@@ -159,39 +166,47 @@ class Snapshots:
         """
         if self._copy is None:
             self._begin_if_due()
-        mark, copy = self._mark, self._copy
-        if mark is None:
+        begun, copy = self._in_progress, self._copy
+        if begun is None:
             if now_ns >= self.retry_ns and self._unstored is not None:
-                self._compacted, self.retry_ns = self._unstored[0], NEVER
+                self._compacted = self._unstored.compacted
+                self.retry_ns = NEVER
             return None
         if copy is not None and not copy.file:
             copy.copy_piece()
-        if (self._is_making and copy is None) or self._raft.stable_index < mark.entry:
+        if (self._is_worker_busy and copy is None) or self._raft.stable_index < begun.entry:
             return None
         if copy is None:
-            self._is_making = True
-            return mark.entry
+            self._is_worker_busy = True
+            return begun.entry
         if copy.file:
-            self._compact(mark, copy.file)
+            self._compact(begun, copy.file)
         return None
 
     def _begin_if_due(self) -> None:
-        policy, raft, replica, eighths = self._policy, self._raft, self._replica, self.room.eighths
-        is_replaying = self._is_making or self._mark is not None
+        policy = self._policy
+        raft = self._raft
+        replica = self._replica
+        eighths = self.log_usage.eighths
+        is_replaying = self._is_worker_busy or self._in_progress is not None
         is_unstored = self._unstored is not None
         if self._bytes >= policy.bytes_max and (is_replaying or is_unstored):
             self._begin(is_copied=True)
-        elif self._is_short_of_room and not is_unstored and replica.index > raft.log.base_index:
+        elif self._is_disk_full and not is_unstored and replica.index > raft.log.base_index:
             # The node serves nobody, so a long copy does no harm.
             self._begin(is_copied=True)
         elif is_replaying:
             # The subprocess can't keep up with the log. Its result will be discarded.
-            if eighths >= LATE and not is_unstored and self._can_copy(_QUICK_COSTS):
+            if eighths >= LATE and not is_unstored and self._can_copy(_QUICK_COPY_FACTOR):
                 self._begin(is_copied=True)
-        elif self.is_requested or (not is_unstored and (eighths >= DUE or self._has_grown())):
+        elif self.is_requested or (
+            not is_unstored and (eighths >= SNAPSHOT_DUE or self._has_grown())
+        ):
             if replica.index <= (raft.snapshot.index if raft.snapshot is not None else 0):
                 return
-            is_copied = self._is_log_bad or self._can_copy(_QUICK_COSTS if eighths >= LATE else 1)
+            is_copied = self._is_log_bad or self._can_copy(
+                _QUICK_COPY_FACTOR if eighths >= LATE else 1
+            )
             # Storing a snapshot deletes the log that a replay would read.
             if is_copied or not is_unstored or self.retry_ns != NEVER:
                 self._begin(is_copied=is_copied)
@@ -199,52 +214,62 @@ class Snapshots:
     def _has_grown(self) -> bool:
         policy = self._policy
         is_due = self._entries >= policy.entries or self._bytes >= policy.bytes
-        is_worth_it = self.room.position - self._counted_from >= policy.files * self._file_bytes
+        is_worth_it = (
+            self.log_usage.position - self._counted_from >= policy.files * self._file_bytes
+        )
         return (is_due and is_worth_it) or self._bytes >= policy.bytes_max
 
-    def _can_copy(self, costs: int) -> bool:
-        return self._replica.table.copy_cost() <= costs * self._policy.copy_cost
+    def _can_copy(self, factor: int) -> bool:
+        return self._replica.table.copy_cost() <= factor * self._policy.copy_cost
 
     def _begin(self, *, is_copied: bool) -> None:
         """Start a snapshot in place of any other."""
-        self._mark = _Mark(self._replica.index, self._replica.checksum, self.room.position)
-        self._copy = _Copy(self._raft, self._replica) if is_copied else None
-        self._entries, self._bytes, self._counted_from = 0, 0, self.room.position
+        self._in_progress = _InProgress(
+            self._replica.index, self._replica.checksum, self.log_usage.position
+        )
+        self._copy = _IncrementalCopy(self._raft, self._replica) if is_copied else None
+        self._entries = 0
+        self._bytes = 0
+        self._counted_from = self.log_usage.position
         self.is_requested = False
 
-    def _take_replayed(self, index: int) -> _Mark | None:
-        """Return the subprocess's mark, unless a newer snapshot was installed or begun."""
-        mark, self._is_making = self._mark, False
-        if mark is None or mark.entry != index or self._copy is not None:
+    def _take_replayed(self, index: int) -> _InProgress | None:
+        """Return the subprocess's snapshot, unless a newer one was installed or begun."""
+        begun = self._in_progress
+        self._is_worker_busy = False
+        if begun is None or begun.entry != index or self._copy is not None:
             return None
-        self._mark = None
-        return mark
+        self._in_progress = None
+        return begun
 
     def made(self, index: int, checksum: bytes, file: bytes) -> None:
         """Handle the snapshot subprocess's result, compacting the log if the checksum matches."""
-        if (mark := self._take_replayed(index)) is None:
+        if (begun := self._take_replayed(index)) is None:
             return
-        if mark.checksum != checksum:
+        if begun.checksum != checksum:
             self.diverged = (
                 f"replaying the log to entry {index} gave {checksum.hex()}, but this node has"
-                f" {mark.checksum.hex()}"
+                f" {begun.checksum.hex()}"
             )
             return
-        self._compact(mark, file)
+        self._compact(begun, file)
 
-    def _compact(self, mark: _Mark, file: bytes) -> None:
-        snapshot = self._raft.compact(mark.entry, self._trailing(mark.entry))
+    def _compact(self, begun: _InProgress, file: bytes) -> None:
+        snapshot = self._raft.compact(begun.entry, self._trailing(begun.entry))
         self._compacted = Compacted(snapshot, file)
-        self._unstored, self.retry_ns = (self._compacted, mark.position), NEVER
-        self._mark = self._copy = None
-        self._file_bytes, self._is_file_bad, self._is_log_bad = len(file), False, False
+        self._unstored = _Unstored(self._compacted, begun.position)
+        self.retry_ns = NEVER
+        self._in_progress = self._copy = None
+        self._file_bytes = len(file)
+        self._is_file_bad = False
+        self._is_log_bad = False
 
     def written(self, snapshot: Snapshot, is_stored: bool, now_ns: int) -> None:
-        """Record that a snapshot is on disk, or that there was no room for it."""
-        if self._unstored is None or self._unstored[0].snapshot != snapshot:
+        """Record that a snapshot is on disk, or that there was no free space for it."""
+        if self._unstored is None or self._unstored.compacted.snapshot != snapshot:
             return
         if is_stored:
-            self.room.cover(self._unstored[1], self._file_bytes)
+            self.log_usage.cover(self._unstored.position, self._file_bytes)
             self._unstored = None
         self.retry_ns = NEVER if is_stored else now_ns + _RETRY_NS
 
@@ -253,7 +278,7 @@ class Snapshots:
 
         These entries let slightly lagging followers catch up without a snapshot.
         """
-        if self._is_short_of_room or self._is_log_bad:
+        if self._is_disk_full or self._is_log_bad:
             return 0
         log, policy = self._raft.log, self._policy
         first = max(log.base_index, index - policy.trailing) + 1
@@ -280,7 +305,7 @@ class Snapshots:
         return compacted
 
 
-class _Copy:
+class _IncrementalCopy:
     """Copies a replica's current state to a snapshot, one chunk at a time."""
 
     def __init__(self, raft: Raft, replica: Replica) -> None:

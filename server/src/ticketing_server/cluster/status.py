@@ -34,7 +34,9 @@ class Node(Protocol):
 
 def of(node: Node) -> ClusterStatus:
     """Return the node's status as of its last `end_turn` call."""
-    raft, replica, settings = node.raft, node.replica, node.settings
+    raft = node.raft
+    replica = node.replica
+    settings = node.settings
     leader = raft.named_leader(raft.now_ns)
     snapshot = raft.snapshot
     is_leader = raft.role == LEADER
@@ -88,7 +90,8 @@ def _member(node: Node, slot: int, holder: int) -> MemberStatus:
             lag = raft.log.last_index - match
         heard = raft.now_ns - peer.heard_ns if peer.answered else None
     elif raft.role == LEADER and holder == raft.node_id:
-        match, lag = raft.stable_index, raft.log.last_index - raft.stable_index
+        match = raft.stable_index
+        lag = raft.log.last_index - raft.stable_index
     used, own = node.table_versions
     hello = node.members.hellos.get(holder)
     version = own if holder == raft.node_id else None if hello is None else hello.versions[1]

@@ -1,8 +1,8 @@
 """Decides which of two clusters stops when their nodes meet, as they do after a recovery.
 
 A successor is *in use* once clients or other nodes rely on it: it has granted or extended a ticket,
-or it has a second voter. Until then it gives way to the cluster that it replaced, and afterwards
-that cluster stops. See spec/FORMATS.md.
+or it has a second voter. Until then it is the one to stop, and afterwards the cluster that it
+replaced stops. See spec/FORMATS.md.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Successor:
         """Check whether the entries applied so far have put the cluster in use.
 
         A second voter counts only once it is committed. Until then the node isn't alone either, so
-        it neither gives way nor stops others, and it can't grant anything.
+        it stops neither itself nor others, and it can't grant anything.
         """
         if not self.succession.pending:
             return
@@ -89,8 +89,8 @@ class Successor:
     def learn(self, theirs: Succession, cluster_id: bytes) -> None:
         """Take over a peer's record if it is about the cluster `cluster_id` and says more."""
         known = self.succession
-        is_news = known.cluster_id != cluster_id or len(theirs.ousted) > len(known.ousted)
-        if theirs.cluster_id == cluster_id and is_news:
+        is_newer = known.cluster_id != cluster_id or len(theirs.ousted) > len(known.ousted)
+        if theirs.cluster_id == cluster_id and is_newer:
             self.succession = theirs
 
 
@@ -100,7 +100,7 @@ def must_stop(own: PeerHello, other: PeerHello) -> Stop | None:
     if ours is None:
         return None
     where = f"slot {other.slot} belongs to cluster {other.cluster_id.hex()}"
-    # A release without the extras knows nothing of successors, and never stops for one.
+    # A release whose hello has no `extras` knows nothing of successors, and never stops for one.
     if theirs is not None:
         if own.cluster_id in theirs.succession.ousted:
             return Stop(f"{where}: {stop_files.REASONS[stop_files.REPLACED]}", stop_files.REPLACED)

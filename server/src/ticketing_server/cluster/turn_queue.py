@@ -52,7 +52,7 @@ class TurnQueue:
     def is_half_full(self) -> bool:
         """Whether the queue is at least half full.
 
-        If so, busy clients must wait, to leave room for others.
+        If so, busy clients must wait, to leave space for others.
         """
         return self.requests >= REQUESTS_MAX // 2 or self.size >= BYTES_MAX // 2
 
@@ -80,7 +80,7 @@ class TurnQueue:
         return self._under_way.get(link.client, 0)
 
     def clients(self) -> Iterable[bytes]:
-        """Return the clients that have requests under way."""
+        """Return the clients that have outstanding requests."""
         return self._under_way.keys()
 
     def applied(self, runs: Iterable[TurnRun]) -> None:
@@ -111,36 +111,37 @@ class TurnQueue:
         taken: list[TurnRun] = []
         work = size = requests = 0
         for share in (SHARE_MAX, WORK_MAX):
-            runs, room = self._runs, WORK_MAX - work
-            late: list[TurnRun] = []
+            runs = self._runs
+            budget = WORK_MAX - work
+            deferred: list[TurnRun] = []
             left: dict[bytes, int] = {}
-            while runs and room > 0 and size < BYTES_MAX:
+            while runs and budget > 0 and size < BYTES_MAX:
                 run = runs.popleft()
                 client = run.link.client
-                mine = left.get(client, share)
-                if mine <= 0:
-                    late.append(run)
+                quota = left.get(client, share)
+                if quota <= 0:
+                    deferred.append(run)
                     continue
-                count, cost = fit_to_budget(run, mine if mine < room else room)
+                count, cost = fit_to_budget(run, quota if quota < budget else budget)
                 # A single request can cost more than the log entry's whole work budget. Deduct no
-                # more than this client's quota from the budget, so that there is still room for
+                # more than this client's quota from the budget, so that some of it is left for
                 # other clients' requests.
-                room -= cost if cost < mine else mine
+                budget -= cost if cost < quota else quota
                 work += cost
                 if count < run.requests:
                     run, rest = cut(run, count)
-                    late.append(rest)
+                    deferred.append(rest)
                     self.size += RUN_BYTES
-                    mine = 0
-                left[client] = mine - cost
+                    quota = 0
+                left[client] = quota - cost
                 size += RUN_BYTES + len(run.body)
                 requests += run.requests
                 taken.append(run)
-            runs.extendleft(reversed(late))
+            runs.extendleft(reversed(deferred))
             if share == SHARE_MAX:
                 quotas = left
-                if late:
-                    self._move_back({run.link.client for run in late})
+                if deferred:
+                    self._move_back({run.link.client for run in deferred})
             if not runs:
                 break
         if work >= SHARE_MAX:

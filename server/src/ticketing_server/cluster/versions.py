@@ -15,11 +15,11 @@ from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import FOUND, NOOP
 
 SETTLE_NS = SECOND
-"""How long the leader must see every member upgraded before it makes way for a new term.
+"""How long the leader must see every member upgraded before it transfers its leadership.
 
 The next leader needs this time to connect to the node that was upgraded last.
 """
-AGAIN_NS = 10 * SECOND
+RETRY_NS = 10 * SECOND
 """The pause after a transfer that has failed, because each attempt delays the clients."""
 
 
@@ -65,4 +65,4 @@ class Versions:
         elif self._transfer_at_ns is None:
             self._transfer_at_ns = now_ns + SETTLE_NS
         elif now_ns >= self._transfer_at_ns and self._raft.transfer(now_ns) is not None:
-            self._transfer_at_ns = now_ns + AGAIN_NS
+            self._transfer_at_ns = now_ns + RETRY_NS

@@ -1,17 +1,27 @@
 //! The committed entries that a node has yet to apply.
+//!
+//! A turn applies only a limited amount of work, so entries can pile up. A follower then withholds
+//! its acknowledgements, which fills the leader's window of entries in flight.
 
 use std::collections::VecDeque;
 
 use crate::raft::messages::{AppendReply, Body, Entry, Message};
 
-/// A follower acknowledges nothing while its backlog is larger.
+/// A follower acknowledges no entries while its backlog is larger.
 const BYTES_MAX: usize = 4 << 20;
 
+/// A queue between Raft and the replica.
+///
+/// # Invariants
+///
+/// - The entries have consecutive indexes.
+/// - They leave only from the front, so one whose payload is still on disk holds up all later ones.
 pub struct Backlog {
     entries: VecDeque<Entry>,
-    /// The entries up to this index were on disk at the start, and don't count towards the limit. Otherwise, a node
-    /// that replays its log after a restart would be of no use to the leader.
+    /// The entries up to this index were on disk at the start, and don't count towards the limit.
+    /// Otherwise, a node that replays its log after a restart would be of no use to the leader.
     stored_index: u64,
+    /// The total size of the entries after `stored_index`.
     bytes: usize,
     /// Whether the payloads of the first entries are being read from the disk.
     is_reading: bool,
@@ -46,7 +56,14 @@ impl Backlog {
         }
     }
 
+    /// Append newly committed entries.
     pub fn add(&mut self, entries: Vec<Entry>) {
+        if let (Some(last), Some(next)) = (self.entries.back(), entries.first()) {
+            debug_assert!(
+                next.index == last.index + 1,
+                "committed entries arrive in order, without gaps"
+            );
+        }
         self.bytes += entries
             .iter()
             .map(|entry| self.counted(entry))
@@ -61,7 +78,10 @@ impl Backlog {
 
     /// Remove and return the oldest entry, unless its payload has yet to be read.
     pub fn take(&mut self) -> Option<Entry> {
-        let entry = self.is_ready().then(|| self.entries.pop_front())??;
+        if !self.is_ready() {
+            return None;
+        }
+        let entry = self.entries.pop_front()?;
         self.bytes -= self.counted(&entry);
         Some(entry)
     }
@@ -69,17 +89,17 @@ impl Backlog {
     /// Return the first and last entry to read from the disk, if the next one needs that.
     pub fn take_unread(&mut self) -> Option<(u64, u64)> {
         let first = self.entries.front()?.index;
-        if self.is_ready() || std::mem::replace(&mut self.is_reading, true) {
+        if self.is_ready() || self.is_reading {
             return None;
         }
-        // A later entry may have replaced a stored one, and the disk keeps the old one until the next sync.
-        Some((
-            first,
-            self.entries
-                .iter()
-                .rfind(|entry| entry.payload.cached().is_none())?
-                .index,
-        ))
+        self.is_reading = true;
+        // A later entry may have replaced a stored one, and the disk keeps the old one until the
+        // next sync.
+        let last = self
+            .entries
+            .iter()
+            .rfind(|entry| entry.payload.cached().is_none())?;
+        Some((first, last.index))
     }
 
     /// Whether the entries from `first` on are still wanted. A snapshot may have replaced them.
@@ -104,10 +124,10 @@ impl Backlog {
         }
     }
 
-    /// Return the messages, less the acknowledgements if paused or the backlog is too large. Dropping them is safe,
-    /// because the leader asks again after each heartbeat.
-    pub fn sendable(&self, mut messages: Vec<Message>, is_paused: bool) -> Vec<Message> {
-        if is_paused || self.bytes > BYTES_MAX {
+    /// Return the messages, less the acknowledgements if throttled or the backlog is too large.
+    /// Dropping them is safe, because the leader asks again after each heartbeat.
+    pub fn sendable(&self, mut messages: Vec<Message>, is_throttled: bool) -> Vec<Message> {
+        if is_throttled || self.bytes > BYTES_MAX {
             messages.retain(|message| {
                 !matches!(
                     message.body,

@@ -8,20 +8,28 @@ use crate::formats_gen::NOOP_HEAD_BYTES;
 pub const REQUESTS_MAX: usize = 4096;
 /// The same limit in bytes. It is also a soft limit on the size of an entry.
 pub const BYTES_MAX: usize = 256 << 10;
-/// The work budget of an entry. A Python node applies an entry in one step, so this must stay as it is there.
+/// The work budget of an entry. A cluster may include nodes of the slower reference server, which
+/// apply an entry in one step, so both servers must use the same value.
 pub const WORK_MAX: usize = 512;
-/// How much work this node applies in one turn. A server without a cluster makes its entries this large.
+/// How much work this node applies in one turn. A server without a cluster makes its entries this
+/// large.
 pub const TURN_WORK_MAX: usize = 4 * WORK_MAX;
 /// Each client's quota of either budget.
 pub const SHARE_MAX: usize = WORK_MAX / 4;
 /// The most work that an entry spends on deadlines that have passed.
 pub const WORK_PER_TURN: usize = 512;
 
-/// The payload of a `NOOP`, the first entry in each term. It has every setting that affects the lock table.
+/// The payload of a `NOOP`, the first entry in each term. It has every setting that affects the
+/// lock table. Unlike Raft's usual no-op, it thus changes the state: all nodes follow the leader's
+/// settings.
 pub struct Noop {
+    /// The version of the lock table's rules from this entry on.
     pub table_version: u8,
+    /// How long holders and waiters have to reconnect to the new leader.
     pub failover_grace_ms: u64,
+    /// Only the limits of the lock table are encoded. The others decode to their defaults.
     pub limits: Limits,
+    /// A lower bound for new fencing tokens, from the leader's wall clock.
     pub token_floor: u64,
 }
 
@@ -53,21 +61,20 @@ impl Noop {
 
     pub fn decode(payload: &[u8]) -> Result<Self, String> {
         let noop = Noop::read(Fields(payload)).filter(|_| payload.len() == NOOP_HEAD_BYTES);
-        match noop.ok_or_else(|| {
-            format!(
+        let Some(noop) = noop else {
+            return Err(format!(
                 "a NOOP must have {NOOP_HEAD_BYTES} bytes (got {})",
                 payload.len()
-            )
-        })? {
-            Noop {
-                failover_grace_ms: grace_ms,
-                ..
-            } if grace_ms > u32::MAX.into() => Err(format!(
+            ));
+        };
+        let grace_ms = noop.failover_grace_ms;
+        if grace_ms > u32::MAX.into() {
+            return Err(format!(
                 "the failover grace must be at most {} ms (got {grace_ms})",
                 u32::MAX
-            )),
-            noop => Ok(noop),
+            ));
         }
+        Ok(noop)
     }
 
     fn read(mut fields: Fields) -> Option<Self> {

@@ -1,4 +1,7 @@
 //! Builds the first snapshot of a cluster that begins with a pause or with an older one's state.
+//!
+//! During a *pause*, the lock table grants nothing. That gives the tickets of an earlier cluster,
+//! which this one may not know, the time to expire.
 
 use std::io;
 
@@ -15,15 +18,16 @@ use crate::raft::succession::Succession;
 use crate::storage::replaced::write_replaced;
 use crate::storage::store::Opened;
 
-/// Return the snapshot, and its file, that take the place of a new cluster's first entry. No kind of entry can
-/// pause grants, but every release reads a pause from a snapshot.
+/// Return the snapshot, and its file, that take the place of a new cluster's first entry. No kind
+/// of entry can pause grants, but every release reads a pause from a snapshot.
 pub(super) fn paused_start(
     configuration: Configuration,
     table_version: u8,
     grace_ms: u64,
 ) -> (Snapshot, Vec<u8>) {
     let mut replica = Replica::default();
-    (replica.index, replica.term) = (1, FOUNDING_TERM);
+    replica.index = 1;
+    replica.term = FOUNDING_TERM;
     replica.table.begin_term(
         FOUNDING_TERM,
         table_version,
@@ -45,8 +49,8 @@ pub(super) fn paused_start(
     )
 }
 
-/// Return whether a pause comes from a founding, and not from a restore or recovery. An image has no
-/// field for the reason, so only the former ends on a whole millisecond.
+/// Return whether a pause comes from a founding, and not from a restore or recovery. An image has
+/// no field for the reason, so only the former ends on a whole millisecond.
 pub fn is_founding_pause(until_ns: u64) -> bool {
     until_ns % MS == 0
 }
@@ -74,6 +78,7 @@ pub fn safe_pause_ms(replica: &Replica) -> u64 {
 pub fn set_pause(replica: &mut Replica, grace_ms: u64) {
     if grace_ms > 0 {
         let until_ns = replica.stamp + grace_ms * MS;
+        // One more nanosecond keeps this pause from being taken for that of a founding.
         replica.table.grace_until = Some(until_ns + u64::from(is_founding_pause(until_ns)));
     } else if replica.table.grace_until.is_some() {
         // The table ends a pause that is due before it looks at the first request.
@@ -86,8 +91,9 @@ pub fn raise_tokens(replica: &mut Replica, above: u64) {
     replica.table.last_token = replica.table.last_token.max(above);
 }
 
-/// Make a stopped node the first of the cluster that `meta` names, which begins with the state in `replica`.
-/// If the new cluster is the successor of the node's old one, `replaces` is the old one's record.
+/// Make a stopped node the first of the cluster that `meta` names, which begins with the state in
+/// `replica`. If the new cluster is the successor of the node's old one, `replaces` is the old
+/// one's record.
 pub fn write_start(
     opened: &mut Opened,
     meta: &Snapshot,
@@ -100,10 +106,8 @@ pub fn write_start(
                 .try_into()
                 .map_err(|_| io::Error::other("a cluster id has a wrong length"))
         };
-        let (old, new) = (
-            id(&opened.store.identity.cluster_id)?,
-            id(&meta.configuration.cluster_id)?,
-        );
+        let old = id(&opened.store.identity.cluster_id)?;
+        let new = id(&meta.configuration.cluster_id)?;
         write_replaced(
             &**opened.store.directory(),
             &succession.followed_by(old, new),

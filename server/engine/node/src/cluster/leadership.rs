@@ -9,21 +9,26 @@ use super::replica::Replica;
 use super::versions::Versions;
 use crate::raft::core::Raft;
 
+/// Stands for the leader's slot while no leader is known.
 pub const UNKNOWN_SLOT: u8 = SLOT_STANDALONE;
 
 /// The leader as it is advertised to clients.
 #[derive(Clone, Copy, PartialEq)]
 pub struct LeaderInfo<'a> {
+    /// This node's own role, as a `ROLE_` constant of the client protocol.
     pub role: u8,
     pub slot: u8,
+    /// The address at which clients reach the leader.
     pub address: &'a [u8],
 }
 
+/// What a node advertises while it can name no leader.
 pub const NOBODY: LeaderInfo = LeaderInfo {
     role: ROLE_UNKNOWN,
     slot: UNKNOWN_SLOT,
     address: b"",
 };
+/// What a standalone durable server always advertises.
 pub const ALONE: LeaderInfo = LeaderInfo {
     role: ROLE_STANDALONE,
     ..NOBODY
@@ -36,7 +41,8 @@ pub struct Leadership<'a> {
 }
 
 impl<'a> Leadership<'a> {
-    /// Return whether this node is still the leader of this term.
+    /// Return whether this node is still Raft's leader in this term, with or without the leader
+    /// lease.
     pub fn leads_in(&self, term: u64) -> bool {
         self.raft.is_leader() && self.raft.term == term
     }
@@ -47,7 +53,9 @@ impl<'a> Leadership<'a> {
             .then(|| self.versions.of_log(self.raft, replica))
     }
 
-    /// Return the leader to name to clients.
+    /// Return the leader to name to clients. A leader names itself only while it holds the leader
+    /// lease. A follower names only a leader that is connected, and that it has heard from
+    /// recently.
     pub fn leader_at(&self, now: u64) -> LeaderInfo<'a> {
         let Leadership { raft, members, .. } = *self;
         // Raft may have seen a later time with a peer's message, and time must not go backwards.

@@ -1,4 +1,11 @@
 //! Creates a cluster once all its nodes are ready, and lets new nodes join it later.
+//!
+//! To *found* a cluster is to bootstrap it. The node in slot 0 does so once the nodes of all slots
+//! are connected and empty. It writes the first entry in `FOUNDING_TERM`, which has no leader, and
+//! sends it to the others. An ordinary election follows.
+//!
+//! Later, a leader makes each connected node that isn't a voter a learner. Raft decides when that
+//! node replaces the voter in its slot.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +17,41 @@ use crate::raft::core::{founding_entry, Raft, FOUNDING_TERM};
 use crate::raft::messages::{Body, InstallSnapshot, Message, Snapshot};
 use crate::{Entropy, SECOND};
 
+/// The index of the entry, or the snapshot, that has a cluster's first configuration.
 const FOUNDING_INDEX: u64 = 1;
-/// Only the node in this slot may create a cluster.
+/// Only the node in this slot may create a cluster. Otherwise, two nodes could each create one.
 const FOUNDER: u8 = 0;
+/// How long to wait before sending the first entry again, in case it was lost.
 const RESEND_NS: u64 = SECOND;
 
-/// Says that this node has become a member of a new cluster. It has the file of the snapshot with which
-/// that cluster begins, if any.
+/// Says that this node has become a member of a new cluster. It has the file of the snapshot with
+/// which that cluster begins, if any.
 pub(super) struct Founded(pub Option<File>);
 
 /// Tracks what is known about peers, apart from the Raft configuration.
 pub struct Membership {
     /// The latest hello from each connected peer, in the order in which they connected.
     pub hellos: Vec<PeerHello>,
-    /// The id of the cluster that this node belongs to or has contacted, or nothing.
-    pub(super) met: Vec<u8>,
+    /// The id of the cluster that this node belongs to or has contacted, or nothing. A node that
+    /// has one founds no cluster with its peers, and accepts no other cluster's first entry.
+    pub(super) known_cluster_id: Vec<u8>,
+    /// Set by a founding, until `ClusterNode::finish_founding` takes it.
     pub(super) founded: Option<Founded>,
     /// The id of the first cluster that this node has met, until it is stored.
     pub(super) id_to_store: Option<Vec<u8>>,
     settings: NodeSettings,
     entropy: Entropy,
+    /// Whether a cluster's id was on disk at the start, or has been put into `id_to_store` since.
     has_stored_id: bool,
     /// When to send the first entry next to each connected node that has an empty log.
     founding_due_ns: BTreeMap<u64, u64>,
+    /// Whether this node has been a voter in a configuration that can't be rolled back.
     was_voter: bool,
 }
 
-/// Return the id of a node's cluster. It stays hidden until the first entry is on disk. Peers remember the first id
-/// that they see. If the founder lost the entry in a crash, they would refuse to join the cluster that it creates
-/// next.
+/// Return the id of a node's cluster. It stays hidden until the first entry is on disk. Peers
+/// remember the first id that they see. If the founder lost the entry in a crash, they would refuse
+/// to join the cluster that it creates next.
 pub fn cluster_id(raft: &Raft) -> &[u8] {
     if raft.stable_index() >= FOUNDING_INDEX {
         &raft.configuration().cluster_id
@@ -51,7 +64,7 @@ impl Membership {
     pub(super) fn new(settings: NodeSettings, raft: &Raft, entropy: Entropy) -> Self {
         let mut members = Membership {
             hellos: Vec::new(),
-            met: settings.cluster_id.clone(),
+            known_cluster_id: settings.cluster_id.clone(),
             founded: None,
             id_to_store: None,
             has_stored_id: !settings.cluster_id.is_empty(),
@@ -60,6 +73,7 @@ impl Membership {
             founding_due_ns: BTreeMap::new(),
             was_voter: false,
         };
+        // This initialises `was_voter`.
         members.is_removed(raft);
         members
     }
@@ -68,12 +82,13 @@ impl Membership {
         self.hellos.iter().find(|hello| hello.node_id == node)
     }
 
-    /// Return the address at which clients reach a member: the one that it advertised, or that in the settings.
+    /// Return the address at which clients reach a member: the one that it advertised, or that in
+    /// the settings.
     pub fn address_of(&self, slot: u8, node: u64) -> &[u8] {
         let advertised = self
             .hello_of(node)
             .map(|hello| &hello.client_address)
-            .filter(|it| !it.is_empty());
+            .filter(|address| !address.is_empty());
         advertised
             .or(self.settings.addresses.get(usize::from(slot)))
             .map_or(&[], |address| address)
@@ -97,6 +112,7 @@ impl Membership {
 
     // Peers
 
+    /// Record that a peer has connected, or has updated its hello.
     pub(super) fn up(&mut self, raft: &mut Raft, hello: &PeerHello, now: u64) {
         match self
             .hellos
@@ -109,10 +125,11 @@ impl Membership {
                 self.hellos.push(hello.clone());
             }
         }
-        if self.met.is_empty() {
-            self.met.clone_from(&hello.cluster_id);
+        if self.known_cluster_id.is_empty() {
+            self.known_cluster_id.clone_from(&hello.cluster_id);
         }
-        if !hello.cluster_id.is_empty() && !std::mem::replace(&mut self.has_stored_id, true) {
+        if !hello.cluster_id.is_empty() && !self.has_stored_id {
+            self.has_stored_id = true;
             self.id_to_store = Some(hello.cluster_id.clone());
         }
         if hello.is_empty {
@@ -132,14 +149,16 @@ impl Membership {
 
     /// Let connected nodes join the cluster, now that this node is the leader.
     pub(super) fn elected(&self, raft: &mut Raft, now: u64) {
-        self.hellos
-            .iter()
-            .for_each(|hello| let_join(raft, hello, now));
+        for hello in &self.hellos {
+            let_join(raft, hello, now);
+        }
     }
 
-    /// Return whether this node was a voter and has been removed from the cluster.
+    /// Return whether this node was a voter and has been removed from the cluster. This also keeps
+    /// `was_voter` up to date.
     pub(super) fn is_removed(&mut self, raft: &Raft) -> bool {
-        // A change can be rolled back until it is committed. Only the founding entry needs no majority.
+        // A change can be rolled back until it is committed. Only the founding entry needs no
+        // majority.
         let is_settled = raft.history.changed_at() <= raft.commit.max(FOUNDING_INDEX);
         if raft.is_voter() {
             self.was_voter |= is_settled;
@@ -160,17 +179,24 @@ impl Membership {
     }
 
     fn may_join(&self, founded: &Configuration) -> bool {
-        let is_known = self.met.is_empty() || self.met == founded.cluster_id;
+        let is_known =
+            self.known_cluster_id.is_empty() || self.known_cluster_id == founded.cluster_id;
         is_known && founded.holder(self.settings.slot) == Some(self.settings.node_id)
     }
 
-    /// Join the cluster that the node in slot 0 has created, if it includes this node and this node is free.
+    /// Join the cluster that the node in slot 0 has created, if it includes this node and this node
+    /// has no log and knows no other cluster.
     pub(super) fn found(&mut self, raft: &mut Raft, message: Found, now: u64) {
         let Ok(founded) = decode_founding(message.entry.payload.bytes()) else {
             return;
         };
-        if self.may_join(&founded) && raft.found(message.entry, now) {
-            (self.met, self.founded) = (founded.cluster_id, Some(Founded(None)));
+        if !self.may_join(&founded) {
+            return;
+        }
+        let has_joined = raft.found(message.entry, now);
+        if has_joined {
+            self.known_cluster_id = founded.cluster_id;
+            self.founded = Some(Founded(None));
         }
     }
 
@@ -182,31 +208,30 @@ impl Membership {
         file: File,
         now: u64,
     ) {
-        if self.may_join(&snapshot.configuration) && raft.found_with(snapshot.clone(), now) {
-            (self.met, self.founded) = (
-                snapshot.configuration.cluster_id.clone(),
-                Some(Founded(Some(file))),
-            );
+        if !self.may_join(&snapshot.configuration) {
+            return;
+        }
+        let has_joined = raft.found_with(snapshot.clone(), now);
+        if has_joined {
+            self.known_cluster_id = snapshot.configuration.cluster_id.clone();
+            self.founded = Some(Founded(Some(file)));
         }
     }
 
-    /// Create the cluster if all nodes are ready, and return the messages that deliver its first entry to
-    /// the members whose logs are still empty.
+    /// Create the cluster if all nodes are ready, and return the messages that deliver its first
+    /// entry to the members whose logs are still empty.
     pub(super) fn founding_messages(&mut self, raft: &mut Raft, now: u64) -> Vec<Outgoing> {
         if self.settings.is_durable_alone || (self.founding_due_ns.is_empty() && !raft.is_empty()) {
             return Vec::new();
         }
-        // If the founder is away, any member sends the entry, because empty members can't help to elect a leader.
+        // If the founder is away, any member sends the entry, because empty members can't help to
+        // elect a leader.
         if self.settings.slot != FOUNDER {
-            if raft
-                .configuration()
-                .holder(FOUNDER)
-                .and_then(|founder| self.hello_of(founder))
-                .is_some()
-            {
+            let founder = raft.configuration().holder(FOUNDER);
+            if founder.is_some_and(|founder| self.hello_of(founder).is_some()) {
                 return Vec::new();
             }
-        } else if raft.is_empty() && self.met.is_empty() {
+        } else if raft.is_empty() && self.known_cluster_id.is_empty() {
             self.found_together(raft, now);
         }
         let is_compacted = raft.log.base_index() > 0;
@@ -218,30 +243,30 @@ impl Membership {
             return Vec::new();
         }
         let sender = self.settings.node_id;
-        let due = self
-            .founding_due_ns
-            .iter_mut()
-            .filter(|(to, at)| **at <= now && raft.history.voters().contains(to));
-        let messages = due.map(|(&to, due_ns)| {
+        let mut messages = Vec::new();
+        for (&to, due_ns) in &mut self.founding_due_ns {
+            if now < *due_ns || !raft.history.voters().contains(&to) {
+                continue;
+            }
             *due_ns = now + RESEND_NS;
-            let Some(snapshot) = first.cloned() else {
-                return Outgoing::Found(Found {
+            messages.push(match first.cloned() {
+                Some(snapshot) => Outgoing::Raft(Message {
+                    sender,
+                    to,
+                    term: FOUNDING_TERM,
+                    body: Body::InstallSnapshot(InstallSnapshot { snapshot, round: 0 }),
+                }),
+                None => Outgoing::Found(Found {
                     sender,
                     to,
                     entry: raft.log.slice_from(FOUNDING_INDEX)[0].clone(),
-                });
-            };
-            let body = Body::InstallSnapshot(InstallSnapshot { snapshot, round: 0 });
-            Outgoing::Raft(Message {
-                sender,
-                to,
-                term: FOUNDING_TERM,
-                body,
-            })
-        });
-        messages.collect()
+                }),
+            });
+        }
+        messages
     }
 
+    /// Create the cluster if each slot has exactly one node, and all of them are new.
     fn found_together(&mut self, raft: &mut Raft, now: u64) {
         let mut members = vec![(self.settings.slot, self.settings.node_id)];
         members.extend(self.hellos.iter().map(|hello| (hello.slot, hello.node_id)));
@@ -251,22 +276,20 @@ impl Membership {
             .hellos
             .iter()
             .all(|hello| hello.is_empty && hello.cluster_id.is_empty());
-        if are_all_new
-            && members
-                .iter()
-                .map(|member| usize::from(member.0))
-                .eq(0..self.settings.slots())
-        {
+        let slots = members.iter().map(|&(slot, _)| usize::from(slot));
+        if are_all_new && slots.eq(0..self.settings.slots()) {
             self.create(raft, members, now);
         }
     }
 
+    /// Choose a cluster id and begin the log. If any member has a restart grace, the log begins
+    /// with a snapshot that pauses grants for the longest one.
     fn create(&mut self, raft: &mut Raft, members: Vec<Member>, now: u64) {
-        self.met = [(self.entropy)(), (self.entropy)()]
+        self.known_cluster_id = [(self.entropy)(), (self.entropy)()]
             .map(u64::to_be_bytes)
             .concat();
         let configuration = Configuration {
-            cluster_id: self.met.clone(),
+            cluster_id: self.known_cluster_id.clone(),
             slots: members.len(),
             members,
         };
@@ -289,6 +312,7 @@ impl Membership {
     }
 }
 
+/// On a leader, offer a peer to Raft as a learner, unless it is a voter or of another cluster.
 fn let_join(raft: &mut Raft, hello: &PeerHello, now: u64) {
     let is_ours = hello.cluster_id.is_empty() || hello.cluster_id == cluster_id(raft);
     if raft.is_leader() && is_ours && !raft.history.voters().contains(&hello.node_id) {

@@ -4,8 +4,9 @@ use crate::fields::hex;
 use crate::peers::hello::SECRETS_DIFFER;
 use crate::peers::messages::PeerHello;
 
-/// Explain why the node in `slot` has no known leader. `peers` are the connected peers, ordered by slot.
-/// `secrets_differ` names no slot, because a peer says who it is only after it has proved a secret.
+/// Explain why the node in `slot` has no known leader. `peers` are the connected peers, ordered by
+/// slot. `secrets_differ` names no slot, because a peer says who it is only after it has proved a
+/// secret.
 pub fn why(
     slot: u8,
     slots: usize,
@@ -18,14 +19,20 @@ pub fn why(
     } else {
         "unreachable".into()
     };
-    let those = |is_meant: fn(&PeerHello) -> bool| {
-        subject(peers.iter().filter(|it| is_meant(it)).map(|it| it.slot))
+    let slots_where = |is_meant: fn(&PeerHello) -> bool| {
+        subject(
+            peers
+                .iter()
+                .filter(|peer| is_meant(peer))
+                .map(|peer| peer.slot),
+        )
     };
     let away = subject(
-        (0..slots as u8).filter(|&other| other != slot && peers.iter().all(|it| it.slot != other)),
+        (0..slots as u8)
+            .filter(|&other| other != slot && peers.iter().all(|peer| peer.slot != other)),
     );
     if !cluster_id.is_empty() {
-        let empty = those(is_new).map(|empty| {
+        let empty = slots_where(is_new).map(|empty| {
             format!("{empty} empty, and an empty node has no vote until it has joined")
         });
         let found = Vec::from_iter(
@@ -34,7 +41,7 @@ pub fn why(
                 .chain(empty),
         );
         let belongs = format!("this node belongs to cluster {}", hex(cluster_id));
-        if 1 + peers.iter().filter(|it| !is_new(it)).count() > slots / 2 {
+        if 1 + peers.iter().filter(|peer| !is_new(peer)).count() > slots / 2 {
             [
                 vec![format!("{belongs}, and no leader has been elected yet")],
                 found,
@@ -44,9 +51,9 @@ pub fn why(
         } else {
             format!("{belongs} and can't reach a majority: {}", found.join("; "))
         }
-    } else if let Some(foreign) = those(|it| !it.cluster_id.is_empty()) {
+    } else if let Some(foreign) = slots_where(|peer| !peer.cluster_id.is_empty()) {
         format!("{foreign} in a cluster that has no leader to admit this empty node")
-    } else if let Some(used) = those(|it| !it.is_empty) {
+    } else if let Some(used) = slots_where(|peer| !peer.is_empty) {
         format!("this empty node won't found a cluster, because {used} not empty")
     } else if let Some(away) = away {
         format!("a cluster is founded when all nodes are up, but {away} {missing}")
@@ -55,6 +62,7 @@ pub fn why(
     }
 }
 
+/// Whether a peer has neither Raft state nor a cluster.
 fn is_new(hello: &PeerHello) -> bool {
     hello.is_empty && hello.cluster_id.is_empty()
 }
@@ -74,7 +82,8 @@ mod tests {
 
     #[test]
     fn the_reason_names_the_slots() {
-        // Each letter is a slot: a member, an empty node, one with a log but no cluster id yet, or nothing.
+        // Each letter is a slot: a member, an empty node, one with a log but no cluster id yet, or
+        // nothing.
         for (nodes, said) in [
             ("e--", "when all nodes are up, but slots 1 and 2 are unreachable"),
             ("e-e--", "when all nodes are up, but slots 1, 3 and 4 are unreachable"),
@@ -88,7 +97,7 @@ mod tests {
             ("mm---", "can't reach a majority: slots 2, 3 and 4 are unreachable"),
         ] {
             let hellos =
-                Vec::from_iter((0..).zip(nodes.chars()).filter(|it| it.1 != '-').map(|(slot, kind)| PeerHello {
+                Vec::from_iter((0..).zip(nodes.chars()).filter(|&(_, kind)| kind != '-').map(|(slot, kind)| PeerHello {
                     node_id: slot.into(),
                     slot,
                     cluster_id: Vec::from_iter((kind == 'm').then_some(b'c')),

@@ -1,8 +1,8 @@
 //! A node of a cluster, or a standalone durable server.
 //!
-//! In each turn, the driver supplies the input and the time, and then calls `end_turn` and `apply`; see
-//! `effects::Interpreter::run_turn`. The Raft core manages the log, `replica` applies it to the lock table,
-//! and `serving` handles clients.
+//! In each turn, the driver supplies the input and the time, and then calls `end_turn` and `apply`;
+//! see `effects::Interpreter::run_turn`. The Raft core manages the log, `replica` applies it to the
+//! lock table, and `serving` handles clients.
 
 mod disk;
 mod turns;
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::backlog::Backlog;
 use super::callers::Callers;
 use super::membership::{cluster_id, Founded, Membership};
-use super::proposals::{widened, Proposals};
+use super::proposals::{widen_windows, Proposals};
 use super::readiness::Readiness;
 use super::replica::Replica;
 use super::serving::Serving;
@@ -33,7 +33,7 @@ use crate::Entropy;
 
 const FOUNDED: &str =
     "all nodes were empty, so they have founded a new cluster, which knows no older tickets";
-const TWO: &str = "a node of another cluster answers at a peer's address, and neither cluster gives way, so both may \
+const TWO_CLUSTERS: &str = "a node of another cluster answers at a peer's address, and neither cluster gives way, so both may \
     grant the same keys; stop all nodes of one of them";
 const SNAPSHOT_REJECTED: &str = "the snapshot from this peer was rejected";
 
@@ -42,18 +42,30 @@ pub type ReadSnapshot = Result<(Snapshot, Replica), String>;
 
 /// What a node gets from its process.
 pub struct Surroundings {
+    /// This node's configured limits. The lock table follows those in the leader's `NOOP` instead.
     pub limits: Limits,
+    /// The secrets with which clients authenticate.
     pub secrets: Vec<Secret>,
     pub log: Logger,
-    /// Random numbers for election timeouts, and for the id of a new cluster.
+    /// Random numbers for election timeouts.
     pub jitter: Entropy,
+    /// Random numbers for the id of a new cluster.
     pub ids: Entropy,
-    /// Returns the Unix time, which is only used to choose tokens above those of a previous cluster.
+    /// Returns the Unix time, which is only used to choose tokens above those of a previous
+    /// cluster.
     pub wall_ms: Box<dyn Fn() -> u64>,
 }
 
-/// One node. Its clock must keep running while the machine is suspended. `S` is what the driver keeps for
-/// each client's connection.
+/// One node. Its clock must keep running while the machine is suspended. `S` is what the driver
+/// keeps for each client's connection.
+///
+/// # Invariants
+///
+/// - Only committed entries are applied, in the order of the log and without gaps. The backlog has
+///   exactly those that Raft has handed out and the replica has yet to apply. An installed snapshot
+///   replaces the replica and empties the backlog in one step.
+/// - An entry's replies reach clients only if this node proposed it in the term in which it still
+///   leads, and holds the leader lease.
 pub struct ClusterNode<S> {
     pub settings: NodeSettings,
     /// The driver passes it everything about clients, except that their bytes go through `feed`.
@@ -67,22 +79,25 @@ pub struct ClusterNode<S> {
     proposals: Proposals,
     backlog: Backlog,
     snapshots: Snapshots,
-    /// How much of the log's limit was used at the last look.
+    /// The log's disk usage when `check_log_usage` last ran, in eighths of its limit.
     eighths: u64,
-    /// Whether the driver can't let the log grow.
-    has_shortage: bool,
+    /// Whether the driver has reported that it can't write more entries. The log's own limit
+    /// doesn't set this.
+    has_disk_shortage: bool,
     wall_ms: Box<dyn Fn() -> u64>,
     /// The term in which this node led at the end of the last turn, or 0.
     leading_term: u64,
     /// The latest snapshot file from the leader, until it is handed to the driver.
     file_to_install: Option<File>,
-    /// The peers that sent a snapshot while this node's disk was full.
+    /// The peers that sent a snapshot while this node's disk was full. They are disconnected once
+    /// there is free space, which makes them send it again.
     refused_while_full: BTreeSet<u64>,
+    /// The peers to disconnect at the end of the turn, by node id, each with the reason.
     disconnect: BTreeMap<u64, &'static str>,
     /// Set if this node must stop. Nothing more is applied.
     stop: Option<Stop>,
     /// The log's last term when the peers' versions were checked, or 0 if one has connected since.
-    peers_checked_in: u64,
+    peers_checked_term: u64,
 }
 
 impl<S> ClusterNode<S> {
@@ -107,7 +122,7 @@ impl<S> ClusterNode<S> {
             // A power loss in the first write may keep the vote, which would prevent the founding.
             restored = Restored::default();
         }
-        let windows = widened(settings.windows);
+        let windows = widen_windows(settings.windows);
         let raft = Raft::new(
             settings.node_id,
             restored,
@@ -135,16 +150,16 @@ impl<S> ClusterNode<S> {
             raft,
             wall_ms,
             eighths: 0,
-            has_shortage: false,
+            has_disk_shortage: false,
             leading_term: 0,
             file_to_install: None,
             refused_while_full: BTreeSet::new(),
             disconnect: BTreeMap::new(),
             stop: None,
-            peers_checked_in: 0,
+            peers_checked_term: 0,
         };
         node.members.found_alone(&mut node.raft, now);
-        node.see_founding();
+        node.finish_founding();
         node.successor.update(&node.raft, node.serving.replica());
         node.update_leader(now);
         Ok(node)
@@ -185,7 +200,8 @@ impl<S> ClusterNode<S> {
     /// Return whether this node needs an offered snapshot, and has disk space for it.
     pub fn needs_snapshot(&self, message: &Message) -> bool {
         !self.raft.is_full
-            && matches!(&message.body, Body::InstallSnapshot(it) if it.snapshot.index > self.raft.commit)
+            && matches!(&message.body, Body::InstallSnapshot(offer)
+                if offer.snapshot.index > self.raft.commit)
     }
 
     /// Handle an `InstallSnapshot` whose file has been fully received.
@@ -193,7 +209,8 @@ impl<S> ClusterNode<S> {
         self.step_read_snapshot(message, file, None, now);
     }
 
-    /// Like `step_snapshot`. `read` is the result of `snapshot_file::read`, if another thread has called that.
+    /// Like `step_snapshot`. `read` is the result of `snapshot_file::read`, if another thread has
+    /// called that.
     pub fn step_read_snapshot(
         &mut self,
         message: &Message,
@@ -213,10 +230,8 @@ impl<S> ClusterNode<S> {
             }
             return;
         }
-        let replica = match read_offered(
-            &offer.snapshot,
-            read.unwrap_or_else(|| snapshot_file::read(&file)),
-        ) {
+        let read = read.unwrap_or_else(|| snapshot_file::read(&file));
+        let replica = match read_offered(&offer.snapshot, read) {
             Ok(replica) => replica,
             Err(problem) => {
                 self.event(Level::Warning, "snapshot_refused", &problem, Vec::new());
@@ -227,27 +242,29 @@ impl<S> ClusterNode<S> {
         if message.term == FOUNDING_TERM {
             self.members
                 .found_with(&mut self.raft, &offer.snapshot, file, now);
-            return self.see_founding();
+            return self.finish_founding();
         }
         let applied = self.raft.applied;
         self.raft.step(message, now);
+        // Raft ignores a stale offer, and keeps a log that already has the snapshot's last entry.
         if self.raft.applied != applied {
             self.install(replica, file);
         }
     }
 
-    /// Handle a message that contains the cluster's first entry.
+    /// Handle a message that contains a new cluster's first entry, by joining it if possible.
     pub fn found(&mut self, message: Found, now: u64) {
         self.members.found(&mut self.raft, message, now);
-        self.see_founding();
+        self.finish_founding();
     }
 
     /// Record that a peer has connected, or has updated its hello.
     pub fn peer_up(&mut self, hello: &PeerHello, now: u64) {
         self.members.up(&mut self.raft, hello, now);
-        self.peers_checked_in = 0;
+        self.peers_checked_term = 0;
         if let Some(extras) = &hello.extras {
-            self.successor.learn(&extras.succession, &self.members.met);
+            self.successor
+                .learn(&extras.succession, &self.members.known_cluster_id);
         }
     }
 
@@ -261,7 +278,7 @@ impl<S> ClusterNode<S> {
                 ("slot", Value::plain(hello.slot)),
                 ("cluster", Value::text(&hex(&hello.cluster_id))),
             ];
-            self.event(Level::Error, "two_clusters", TWO, fields);
+            self.event(Level::Error, "two_clusters", TWO_CLUSTERS, fields);
         }
     }
 
@@ -269,10 +286,12 @@ impl<S> ClusterNode<S> {
         self.members.down(&mut self.raft, node_id);
     }
 
-    /// Start transferring leadership, by default to the most up-to-date voter. Return whether it started.
+    /// Start transferring leadership, by default to the most up-to-date voter. Return whether it
+    /// started.
     pub fn transfer(&mut self, slot: Option<u8>, now: u64) -> bool {
-        let target = slot.map(|slot| self.raft.configuration().holder(slot));
-        target != Some(None) && self.raft.transfer(now, target.flatten()).is_some()
+        let target = slot.and_then(|slot| self.raft.configuration().holder(slot));
+        let is_vacant = slot.is_some() && target.is_none();
+        !is_vacant && self.raft.transfer(now, target).is_some()
     }
 
     // State
@@ -294,8 +313,8 @@ impl<S> ClusterNode<S> {
         self.readiness.why_not(&self.raft)
     }
 
-    /// Return whether the lock table has been up to date at any time since the node started. Until then, it may hold
-    /// only an old snapshot, and must not be used for a backup.
+    /// Return whether the lock table has been up to date at any time since the node started. Until
+    /// then, it may hold only an old snapshot, and must not be used for a backup.
     pub fn has_been_current(&self) -> bool {
         self.readiness.has_been_current
     }
@@ -307,7 +326,7 @@ impl<S> ClusterNode<S> {
     }
 
     pub fn is_making_snapshot(&self) -> bool {
-        self.snapshots.is_under_way()
+        self.snapshots.is_in_progress()
     }
 
     /// The table version of the log, and the highest one that this node supports.
@@ -323,7 +342,8 @@ impl<S> ClusterNode<S> {
         self.serving.mode.queue.requests + self.proposals.count()
     }
 
-    /// Return the time by which this node's leases end. It runs only on the leader.
+    /// Return the cluster time, by which tickets expire. Between entries, it runs only on the
+    /// leader.
     pub fn cluster_time(&self, now: u64) -> u64 {
         if self.raft.is_leader() {
             self.raft.cluster_time(now)
@@ -332,7 +352,8 @@ impl<S> ClusterNode<S> {
         }
     }
 
-    /// Return what this node tells a peer about itself.
+    /// Return what this node tells a peer about itself, which the spec calls its `card`. The
+    /// `extras` are the fields at its end that older releases ignore.
     pub fn hello(&self) -> PeerHello {
         let NodeSettings {
             node_id,
@@ -340,10 +361,8 @@ impl<S> ClusterNode<S> {
             restart_grace_ms,
             ..
         } = self.settings;
-        let (succession, is_alone) = (
-            self.successor.succession.clone(),
-            Some(self.raft.is_alone()),
-        );
+        let succession = self.successor.succession.clone();
+        let is_alone = Some(self.raft.is_alone());
         PeerHello {
             node_id,
             slot,
@@ -360,17 +379,13 @@ impl<S> ClusterNode<S> {
     }
 
     /// Begin with the new cluster's state, if this node has just become a member of one.
-    fn see_founding(&mut self) {
+    fn finish_founding(&mut self) {
         let Some(Founded(file)) = self.members.founded.take() else {
             return;
         };
         if let Some(file) = file {
-            self.install(
-                snapshot_file::read(&file)
-                    .expect("a snapshot that was checked")
-                    .1,
-                file,
-            );
+            let (_, replica) = snapshot_file::read(&file).expect("a snapshot that was checked");
+            self.install(replica, file);
         }
         if !self.settings.is_durable_alone {
             let pause = Value::seconds(self.replica().table.grace_until.unwrap_or(0));
@@ -383,6 +398,7 @@ impl<S> ClusterNode<S> {
         }
     }
 
+    /// Replace the state machine with a snapshot that Raft has just accepted.
     fn install(&mut self, replica: Replica, file: File) {
         self.successor.count_from(&replica.table);
         self.backlog = Backlog::new(replica.index);
@@ -398,9 +414,11 @@ impl<S> ClusterNode<S> {
     }
 }
 
+/// Return the replica in a received file, if the file is the snapshot that its message announced.
 fn read_offered(announced: &Snapshot, read: ReadSnapshot) -> Result<Replica, String> {
     let (meta, replica) = read?;
-    (meta == *announced)
-        .then_some(replica)
-        .ok_or_else(|| "it is not the snapshot that the leader announced".into())
+    if meta != *announced {
+        return Err("it is not the snapshot that the leader announced".into());
+    }
+    Ok(replica)
 }

@@ -1,4 +1,7 @@
 //! Decides when a leader adds an entry to the log, and tracks the entries in flight.
+//!
+//! This is the policy for group commit. It affects only latency and throughput. An entry is *in
+//! flight* here from its proposal until it is applied.
 
 use std::collections::VecDeque;
 
@@ -13,7 +16,8 @@ use crate::raft::messages::BATCH;
 use crate::raft::timing::Windows;
 use crate::SECOND;
 
-/// The entries that are proposed but not yet applied may cost this much. The more, the fewer syncs a flood needs.
+/// The entries that are proposed but not yet applied may cost this much. The more, the fewer syncs
+/// a flood needs.
 const PROPOSED_WORK_MAX: usize = 2 * TURN_WORK_MAX;
 /// From this much pending work on, requests are no longer delayed to batch them.
 const GATHERED_WORK: usize = 128;
@@ -22,8 +26,8 @@ const SINGLES_MAX: usize = 8;
 /// How long after proposing an entry the node may delay new requests to batch them.
 const GATHER_NS: u64 = 4_000_000;
 
-/// Return Raft's windows with room for `SINGLES_MAX` entries.
-pub fn widened(windows: Windows) -> Windows {
+/// Return Raft's windows, raised so that at least `SINGLES_MAX` entries may be unsynced.
+pub fn widen_windows(windows: Windows) -> Windows {
     Windows {
         unsynced_entries: windows.unsynced_entries.max(SINGLES_MAX as u64),
         ..windows
@@ -32,12 +36,21 @@ pub fn widened(windows: Windows) -> Windows {
 
 /// An entry that this node has proposed but not yet applied.
 pub struct Proposed {
+    /// The entry's requests. An entry that only advances the clock has none.
     pub runs: Vec<TurnRun>,
     index: u64,
+    /// The estimated cost of applying it.
     work: usize,
 }
 
-/// The entries that this node has proposed in its current term.
+/// The `BATCH` entries that this node has proposed in its current term. The node drops them all
+/// when it steps down, because another leader may put other entries at their indexes.
+///
+/// # Invariants
+///
+/// - `in_flight` is in the order of the log, and has no entry that has been applied. It has gaps
+///   where the log has entries of other kinds.
+/// - `work` is the sum of its entries' work.
 #[derive(Default)]
 pub struct Proposals {
     in_flight: VecDeque<Proposed>,
@@ -53,8 +66,9 @@ impl Proposals {
 
     /// Return whether queued requests should become an entry now.
     pub fn is_due(&self, raft: &Raft, callers: &Callers, queue: &TurnQueue) -> bool {
-        let has_room = self.work < PROPOSED_WORK_MAX;
-        if queue.size == 0 || !has_room || !raft.may_propose() || queue.has_only_busy_clients() {
+        let has_budget = self.work < PROPOSED_WORK_MAX;
+        // Busy clients wait, so that the rest of the budget stays free for others.
+        if queue.size == 0 || !has_budget || !raft.may_propose() || queue.has_only_busy_clients() {
             return false;
         }
         let is_disk_idle = raft.stable_index() == raft.log.last_index();
@@ -63,23 +77,21 @@ impl Proposals {
         } else if !callers.are_in_step() {
             is_disk_idle || self.is_traffic_light()
         } else if !self.in_flight.is_empty() {
+            // A second write would only queue behind the first, and split the callers in two.
             is_disk_idle && raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= GATHER_NS
         } else {
             queue.requests >= callers.expected || raft.now_ns >= callers.until_ns
         }
     }
 
-    /// In light traffic, each request gets its own entry at once, so that it is waiting at every disk when the
-    /// next sync begins. Otherwise, one entry takes all requests that have arrived during a sync.
+    /// In light traffic, each request gets its own entry at once, so that it is waiting at every
+    /// disk when the next sync begins. Otherwise, one entry takes all requests that have arrived
+    /// during a sync.
     fn is_traffic_light(&self) -> bool {
-        let is_single = |last: &Proposed| {
-            matches!(
-                last.runs[..],
-                [] | [TurnRun {
-                    requests: 0 | 1,
-                    ..
-                }]
-            )
+        let is_single = |last: &Proposed| match &last.runs[..] {
+            [] => true,
+            [run] => run.requests <= 1,
+            _ => false,
         };
         self.in_flight.len() < SINGLES_MAX && self.in_flight.back().is_none_or(is_single)
     }
@@ -102,18 +114,17 @@ impl Proposals {
         now: u64,
     ) {
         while self.is_due(raft, callers, queue) {
-            let (runs, work) = queue.take(table);
-            let has_deadlines = table.wake_at() <= raft.cluster_time(now);
-            self.put(
-                raft,
-                runs,
-                work + WORK_PER_TURN * usize::from(has_deadlines),
-                now,
-            );
+            let (runs, mut work) = queue.take(table);
+            if table.wake_at() <= raft.cluster_time(now) {
+                // Applying the entry will also handle the deadlines that have passed.
+                work += WORK_PER_TURN;
+            }
+            self.put(raft, runs, work, now);
         }
     }
 
-    /// Return when to propose the next empty entry, or `NEVER`. `wake_at` is the table's next deadline.
+    /// Return when to propose the next empty entry, or `NEVER`. `wake_at` is the table's next
+    /// deadline, in cluster time.
     pub fn tick_at(&self, raft: &Raft, wake_at: u64, now: u64) -> u64 {
         if wake_at == NEVER || (!self.in_flight.is_empty() && raft.log.last_stamp() >= wake_at) {
             return NEVER;
@@ -131,21 +142,26 @@ impl Proposals {
         self.put(raft, Vec::new(), WORK_PER_TURN, now);
     }
 
-    /// Return and forget the entry at `index`, or return None if another node proposed it.
+    /// Return and forget the entry at `index`, which is about to be applied. Return None if it
+    /// isn't in flight, so that no client of this node waits for it.
     pub fn take(&mut self, raft: &Raft, index: u64) -> Option<Proposed> {
         self.applied_ns = raft.now_ns;
-        let proposed =
-            (self.in_flight.front()?.index == index).then(|| self.in_flight.pop_front())??;
+        let oldest = self.in_flight.front()?.index;
+        debug_assert!(index <= oldest, "no proposed entry is skipped");
+        if index != oldest {
+            return None;
+        }
+        let proposed = self.in_flight.pop_front()?;
         self.work -= proposed.work;
         Some(proposed)
     }
 
     /// Return and forget the runs of the entries that are not on this node's disk.
     pub fn take_unsynced(&mut self, raft: &Raft) -> Vec<TurnRun> {
-        let unsynced = self.in_flight.split_off(
-            self.in_flight
-                .partition_point(|it| it.index <= raft.stable_index()),
-        );
+        let synced = self
+            .in_flight
+            .partition_point(|proposed| proposed.index <= raft.stable_index());
+        let unsynced = self.in_flight.split_off(synced);
         self.work -= unsynced.iter().map(|proposed| proposed.work).sum::<usize>();
         unsynced
             .into_iter()
@@ -157,6 +173,10 @@ impl Proposals {
         let index = raft
             .propose(encode(&runs), now, BATCH)
             .expect("a Raft core that is ready for an entry");
+        debug_assert!(
+            self.in_flight.back().is_none_or(|last| last.index < index),
+            "proposals are in the order of the log"
+        );
         self.in_flight.push_back(Proposed { runs, index, work });
         self.work += work;
     }
@@ -180,7 +200,7 @@ mod tests {
     }
 
     fn idle_leader() -> Raft {
-        let windows = widened(Windows::default());
+        let windows = widen_windows(Windows::default());
         let mut raft = Raft::new(
             1,
             Default::default(),
@@ -233,11 +253,9 @@ mod tests {
 
     #[test]
     fn single_requests_do_not_wait_for_a_sync_until_many_are_in_flight() {
-        let (mut raft, mut proposals, mut queue) = (
-            idle_leader(),
-            Proposals::default(),
-            TurnQueue::new(WORK_MAX),
-        );
+        let mut raft = idle_leader();
+        let mut proposals = Proposals::default();
+        let mut queue = TurnQueue::new(WORK_MAX);
         for _ in 0..SINGLES_MAX {
             assert_eq!(turn(&mut raft, &mut proposals, &mut queue, 1), 0);
         }
@@ -246,11 +264,9 @@ mod tests {
 
     #[test]
     fn in_heavier_traffic_one_entry_takes_all_requests_that_arrived_during_a_sync() {
-        let (mut raft, mut proposals, mut queue) = (
-            idle_leader(),
-            Proposals::default(),
-            TurnQueue::new(WORK_MAX),
-        );
+        let mut raft = idle_leader();
+        let mut proposals = Proposals::default();
+        let mut queue = TurnQueue::new(WORK_MAX);
         let waiting = [2, 1, 1].map(|clients| turn(&mut raft, &mut proposals, &mut queue, clients));
         assert_eq!(waiting, [0, 1, 2]);
         sync(&mut raft);

@@ -2,13 +2,16 @@
 
 use crate::raft::core::Raft;
 
-/// A node that has caught up stays ready until it lacks this many committed entries.
+/// A node that has caught up stays ready until it lacks this many committed entries. A follower
+/// under load always lacks a few, and its readiness must not flicker.
 const BEHIND_ENTRIES_MAX: u64 = 1_000;
 
 #[derive(Default)]
 pub struct Readiness {
-    /// The entry with which this node drew level with the leader, if it has done so.
+    /// The index at which this node caught up with the leader, or None while it is behind. The node
+    /// is ready once that entry is on its disk. A leader sets it to 0.
     caught_up_at: Option<u64>,
+    /// Whether the lock table has been up to date at any time since the start. It is never reset.
     pub(super) has_been_current: bool,
 }
 
@@ -27,15 +30,17 @@ impl Readiness {
                 (commit.saturating_sub(raft.stable_index()) <= BEHIND_ENTRIES_MAX).then_some(known)
             }
             (Some(commit), None) => {
-                // A leader doesn't know the commit index until it has committed an entry of its own term.
-                let is_level = applied >= commit && raft.log.term(applied) == Some(raft.term);
-                (is_level && raft.history.at(applied).slot_of(raft.node_id).is_some())
+                // A leader doesn't know the commit index until it has committed an entry of its own
+                // term.
+                let has_caught_up = applied >= commit && raft.log.term(applied) == Some(raft.term);
+                (has_caught_up && raft.history.at(applied).slot_of(raft.node_id).is_some())
                     .then_some(applied)
             }
         };
     }
 
-    /// Return why a follower isn't applying what its leader commits. `full_cause` is why its log can't grow.
+    /// Return why a follower isn't applying what its leader commits. `full_cause` is why its log
+    /// can't grow.
     pub(super) fn why_behind<'a>(&self, raft: &Raft, full_cause: &'a str) -> Option<&'a str> {
         if raft.is_leader() {
             None

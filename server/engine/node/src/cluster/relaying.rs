@@ -1,8 +1,11 @@
 //! Decides for which clients a follower relays, and for how long.
 //!
-//! A follower must choose between relaying and greeting before it knows who has connected, so it marks whole
-//! hosts. A mark may be a mistake, and a fault may be repaired. Every mark and every relay therefore ends, which
-//! makes the clients try the leader again.
+//! A *relay* forwards the connection of a client that can't reach the leader itself. New
+//! connections from a *marked* host are relayed, and all others are greeted and redirected.
+//!
+//! A follower must choose between relaying and greeting before it knows who has connected, so it
+//! marks whole hosts. A mark may be a mistake, and a fault may be repaired. Every mark and every
+//! relay therefore ends, which makes the clients try the leader again.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +13,8 @@ use ticketing_table::table::MS;
 
 use crate::SECOND;
 
-/// How long after a failover a follower marks no new host. The new leader is busy with handshakes, so some
-/// clients time out there. Relays would add to that.
+/// How long after a failover a follower marks no new host. The new leader is busy with handshakes,
+/// so some clients time out there. Relays would add to that.
 const SETTLING_NS: u64 = 5 * SECOND;
 /// How long a relay lasts under a host's first mark, under its second, and under later ones.
 const LIFETIMES_NS: [u64; 3] = [15 * SECOND, 60 * SECOND, 300 * SECOND];
@@ -21,13 +24,17 @@ const MARK_NS_MAX: u64 = 60 * SECOND;
 const MEMORY_NS: u64 = 60 * SECOND;
 /// A host still counts as cut off for this long after its relays and its mark have ended.
 const RETURN_NS: u64 = 8 * SECOND;
+/// The most hosts that are remembered, plus one for each relay.
 const IDLE_HOSTS_MAX: u64 = 4096;
+/// The rate limit for dialling the leader: one dial in this time, after a burst of `DIAL_BURST`.
 const DIAL_GAP_NS: u64 = MS;
 const DIAL_BURST: u64 = 256;
-/// The most relays that wait for the leader's greeting. If the leader is slow or far away, a longer queue would
-/// time out, and that pauses all dials.
+/// The most relays that wait for the leader's greeting. If the leader is slow or far away, a longer
+/// queue would time out, and that pauses all dials.
 const OPENING_MAX: usize = 64;
+/// How long no relay begins after a dial has failed.
 const FAILURE_PAUSE_NS: u64 = 500 * MS;
+/// One to the client, and one to the leader.
 pub const SOCKETS_PER_RELAY: u64 = 2;
 /// Relays may use two thirds of the connection limit. The rest is for redirecting other clients.
 const CONNECTIONS_PER_RELAY: u64 = 3;
@@ -36,11 +43,15 @@ const CONNECTIONS_PER_RELAY: u64 = 3;
 struct Host {
     /// How often the host has been marked under the current leader.
     marks: usize,
+    /// New connections are relayed until this time.
     marked_until_ns: u64,
     /// The client that caused the last mark.
-    witness: u64,
+    marked_by: u64,
+    /// The host's relays that are open or being opened.
     relays: usize,
+    /// Until this time, `cut_off` counts the host even without a relay. See `RETURN_NS`.
     returns_until_ns: u64,
+    /// From this time on, the host may be forgotten if it has no relay.
     known_until_ns: u64,
 }
 
@@ -62,8 +73,11 @@ pub struct Relaying {
     pub relays: u64,
     /// The slot and term of the latest leader. If it changes, the driver closes all relays.
     pub leader: Option<(u8, u64)>,
+    /// The hosts that have been marked, by IP address.
     hosts: BTreeMap<String, Host>,
+    /// No new host is marked before this time. See `SETTLING_NS`.
     settled_ns: u64,
+    /// When forgotten hosts were last removed.
     pruned_ns: u64,
     /// When the dials so far would have ended, if each took `DIAL_GAP_NS`.
     dials_paid_ns: u64,
@@ -72,27 +86,26 @@ pub struct Relaying {
 impl Relaying {
     /// Record who leads. Another leader may be within everybody's reach, so it ends all marks.
     pub(super) fn see_leader(&mut self, slot: u8, term: u64, now: u64) {
-        if self
-            .leader
-            .replace((slot, term))
-            .is_some_and(|old| old != (slot, term))
-        {
-            (self.settled_ns, self.dials_paid_ns) = (now + SETTLING_NS, 0);
-            self.hosts
-                .values_mut()
-                .for_each(|host| (host.marks, host.marked_until_ns) = (0, 0));
+        let previous = self.leader.replace((slot, term));
+        if previous.is_some_and(|old| old != (slot, term)) {
+            self.settled_ns = now + SETTLING_NS;
+            self.dials_paid_ns = 0;
+            for host in self.hosts.values_mut() {
+                host.marks = 0;
+                host.marked_until_ns = 0;
+            }
         }
     }
 
     /// Return whether this client caused its host's last mark. Its next visit renews it.
     pub(super) fn was_stuck(&self, name: &str, client: u64, now: u64) -> bool {
         self.hosts.get(name).is_some_and(|host| {
-            host.marks > 0 && host.witness == client && now < host.known_until_ns
+            host.marks > 0 && host.marked_by == client && now < host.known_until_ns
         })
     }
 
-    /// Record that a client on this host can't reach the leader. Return true if this begins a new mark after an
-    /// earlier one, which rules out a mistake.
+    /// Record that a client on this host can't reach the leader. Return true if this begins a new
+    /// mark after an earlier one, which rules out a mistake.
     pub(super) fn mark(&mut self, name: &str, client: u64, now: u64) -> bool {
         if now >= self.pruned_ns + SECOND {
             self.pruned_ns = now;
@@ -108,15 +121,16 @@ impl Relaying {
         if now < host.marked_until_ns {
             return false;
         }
-        (host.marks, host.witness) = (host.marks + 1, client);
+        host.marks += 1;
+        host.marked_by = client;
         host.marked_until_ns = now + host.lifetime_ns().min(MARK_NS_MAX);
         host.known_until_ns = host.marked_until_ns + MEMORY_NS;
         host.marks > 1
     }
 
-    /// Return how long to relay a new connection, or None to greet it. Unless the result is None, `end` must
-    /// follow. `clients` is the number of this node's own clients, and `limit` is `--max-connections`.
-    /// `opening` is the number of relays that wait for the leader's greeting.
+    /// Return how long to relay a new connection, or None to greet it. Unless the result is None,
+    /// `end` must follow. `clients` is the number of this node's own clients, and `limit` is
+    /// `--max-connections`. `opening` is the number of relays that wait for the leader's greeting.
     pub fn begin(
         &mut self,
         name: &str,
@@ -137,7 +151,8 @@ impl Relaying {
         {
             return None;
         }
-        (self.relays, self.dials_paid_ns) = (relays, self.dials_paid_ns.max(now) + DIAL_GAP_NS);
+        self.relays = relays;
+        self.dials_paid_ns = self.dials_paid_ns.max(now) + DIAL_GAP_NS;
         host.relays += 1;
         Some(host.lifetime_ns())
     }
@@ -176,7 +191,8 @@ mod tests {
     const LIMIT: u64 = 10_000;
 
     fn is_marked_after(times_ms: impl IntoIterator<Item = u64>) -> bool {
-        let (mut redirects, mut now) = (Redirects::default(), 0);
+        let mut redirects = Redirects::default();
+        let mut now = 0;
         for time_ms in times_ms {
             now = time_ms * MS;
             redirects.add(7, 2, now, "a");
@@ -208,7 +224,8 @@ mod tests {
 
     #[test]
     fn relays_last_longer_with_each_mark_and_count_from_the_second() {
-        let (mut rules, mut now) = (Relaying::default(), 0);
+        let mut rules = Relaying::default();
+        let mut now = 0;
         for (number, lifetime_s) in [15, 60, 300, 300].into_iter().enumerate() {
             assert_eq!(rules.mark("a", 7, now), number > 0);
             assert_eq!(

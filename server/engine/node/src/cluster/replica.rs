@@ -18,22 +18,34 @@ const COUNT_END: u64 = 1 << 62;
 /// Tokens start from the clock or from `--tokens-above`, which both stay far below this.
 pub const TOKEN_END: u64 = 3 * COUNT_END;
 
-/// The most that a key or a shared ticket, and a unit of `Replica::copy_cost`, add to a snapshot.
+/// The most that a key or a shared ticket adds to a snapshot.
 pub const KEY_BYTES: usize = 200;
+/// The most that a unit of `Replica::copy_cost` adds: a connection, or a waiter for one key.
 pub const COST_BYTES: usize = 1_000;
 /// The most that a waiter for several keys adds.
 pub const WAITING_SET_BYTES: usize = 2_150;
 
 pub type Checksum = [u8; CHECKSUM_BYTES];
 
+/// Raft's state machine.
+///
+/// # Invariants
+///
+/// - Entries are applied one by one, in the order of the log. They may come from a damaged file, so
+///   `apply` returns an error for any other order, in release builds too.
+/// - The state depends only on those entries, and never on a node's clock or settings. Replicas of
+///   one cluster at the same `index` have the same `checksum` and the same `dump`.
 pub struct Replica {
     pub table: Table,
+    /// The index of the last applied entry, or 0.
     pub index: u64,
+    /// That entry's term.
     pub term: u64,
     /// The last applied entry's cluster time, which serves as the lock table's clock.
     pub stamp: u64,
     /// A running checksum of the replies to all entries so far.
     pub checksum: Checksum,
+    /// A scratch buffer for parsing, kept to avoid allocations.
     batch: Batch,
 }
 
@@ -52,8 +64,8 @@ impl Default for Replica {
 }
 
 impl Replica {
-    /// Apply the next entry, whose payload must be in memory. The replies, refusals and events stay in the
-    /// table until `forget_results` is called. An error leaves the replica unchanged.
+    /// Apply the next entry, whose payload must be in memory. The replies, refusals and events stay
+    /// in the table until `forget_results` is called. An error leaves the replica unchanged.
     pub fn apply(&mut self, entry: &Entry) -> Result<(), String> {
         let Entry {
             index, term, stamp, ..
@@ -69,9 +81,12 @@ impl Replica {
         match entry.kind {
             BATCH => self.apply_batch(entry)?,
             NOOP => self.begin_term(entry)?,
+            // The other kinds change the configuration, which Raft keeps.
             _ => {}
         }
-        (self.index, self.term, self.stamp) = (index, term, stamp);
+        self.index = index;
+        self.term = term;
+        self.stamp = stamp;
         Ok(())
     }
 
@@ -122,9 +137,11 @@ impl Replica {
         Ok(())
     }
 
-    /// Refuse a stored state that has valid checksums, but from which a node couldn't count on.
+    /// Refuse a stored state that has valid checksums, but whose log is ahead of its hard state's
+    /// term, or whose counters could overflow.
     pub fn check_start(&self, raft: &Raft) -> Result<(), String> {
-        let (term, last_term) = (raft.term, raft.log.last_term());
+        let term = raft.term;
+        let last_term = raft.log.last_term();
         if last_term > term {
             return Err(format!(
                 "the log reaches term {last_term}, but the node is in term {term}"
@@ -152,16 +169,19 @@ impl Replica {
 
     /// Apply the next entry, for whose results no client is waiting.
     pub fn replay(&mut self, entry: &Entry) -> Result<(), String> {
-        self.apply(entry).map(|()| self.forget_results())
+        self.apply(entry)?;
+        self.forget_results();
+        Ok(())
     }
 
-    /// Return an estimate of how long `begin_dump` takes. `SnapshotPolicy::copy_cost` has the same unit.
+    /// Return an estimate of how long `begin_dump` takes. `SnapshotPolicy::copy_cost` has the same
+    /// unit.
     pub fn copy_cost(&self) -> usize {
         self.table.waiters.len() + self.table.connections.len()
     }
 
-    /// Return the most that `dump` needs.
-    pub fn most_bytes(&self) -> usize {
+    /// Return a generous estimate of the size of `dump`.
+    pub fn dump_bytes_max(&self) -> usize {
         KEY_BYTES * (self.table.keys.len() + self.table.sharing.tickets)
             + COST_BYTES * self.copy_cost()
             + (WAITING_SET_BYTES - COST_BYTES) * self.table.waiting_sets
@@ -190,6 +210,7 @@ impl Replica {
         image::begin_dump(&mut self.table, dumped);
     }
 
+    /// Read what `dump` has returned.
     pub fn load(dumped: &[u8]) -> Result<Self, String> {
         let mut fields = Fields(dumped);
         let mut head = || Some((fields.u64()?, fields.u64()?, fields.u64()?, fields.array()?));

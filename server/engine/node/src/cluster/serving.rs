@@ -1,7 +1,11 @@
 //! Handles client requests on a node, either adding them to the log or rejecting them.
 //!
-//! A connection is **served** if its requests go into the log, which they do if this node was the leader
-//! when it sent the welcome. Such a connection is closed when the node loses leadership.
+//! A connection is **served** if its requests go into the log, which they do if this node was the
+//! leader when it sent the welcome. Such a connection is closed when the node loses leadership.
+//!
+//! A leader welcomes clients as the leader only while it holds the leader lease. If the lease
+//! lapses, the connections stay served and their requests are still proposed, but no entry is
+//! applied. [`super`] lists the replies that bypass the log.
 
 use std::mem::take;
 
@@ -34,70 +38,83 @@ pub const LOG_GONE: &str = "the data directory is gone";
 const NOT_LEADING: &str = "this node does not lead; nothing was done";
 const UPGRADE_PENDING: &str =
     "limits and inspect need every node of the cluster to be upgraded and connected; nothing was done";
-/// A client with this many requests under way isn't read from.
+/// A client with this many outstanding requests isn't read from.
 const UNDER_WAY_MAX: usize = 128;
 /// The most bytes to read from a client at a time.
 const LOG_PART_BYTES: usize = 8192;
-/// The same limit while the queue is half full. Only clients with nothing under way are then read from.
+/// The same limit while the queue is half full. Only clients with no outstanding requests are then
+/// read from.
 const QUIET_PART_BYTES: usize = 1024;
 
 /// The `Mode` of a node's dispatcher. It never calls the node, and only reads its `Leadership`.
 pub struct Serving {
     pub redirects: Redirects,
-    /// Why the log last had no room for more entries.
+    /// Why the log can't grow. It has a meaning only while that is so.
     pub full_cause: String,
     pub(super) queue: TurnQueue,
     /// The term in which this node is the leader, or 0.
     pub(super) leading_term: u64,
     /// The table version of the term in which queued requests will be logged.
     pub(super) term_version: u8,
-    pub(super) is_handing_over: bool,
-    /// The connections that the last entry has answered.
+    /// Whether a leadership transfer is in progress. Raft takes no proposals then, so clients
+    /// aren't read from.
+    pub(super) is_transferring: bool,
+    /// The numbers of the connections that the last entry has answered.
     pub(super) answered: Vec<u64>,
     replica: Replica,
     /// What to subtract from the table's counters, or None while the node replays the past.
     baseline: Option<Totals>,
+    /// Whether this is a standalone durable server. It is false for the sole voter of a cluster.
     is_alone: bool,
+    /// Whether the log can't grow, because of the disk or of its own limit.
     is_disk_full: bool,
     /// Whether `check_held_keys` last found more held keys than their limit allows.
-    is_overfull: bool,
+    has_too_many_keys: bool,
+    /// The slot of the leader that is named to clients, or `UNKNOWN_SLOT`.
     leader_slot: u8,
     /// On a follower, the table version of the leader's term if it is known.
     leaders_version: Option<u8>,
+    /// Whether the cluster's id was known when `advertise` last ran.
     has_advertised_id: bool,
-    /// The slot and term of the last leader in the log.
+    /// The slot and term of the last leader that this node reported in its event log.
     last_logged_leader: (u8, u64),
+    /// The cluster time at the end of the last turn.
     cluster_time_ns: u64,
-    /// The number of the last look for unread connections, and when the next is due.
-    look: (u32, u64),
-    /// Only reused.
+    /// How often `send_signs_of_life` has run. It wraps around.
+    signs_of_life_round: u32,
+    /// When it runs next.
+    signs_of_life_ns: u64,
+    /// A scratch buffer for parsing, kept to avoid allocations.
     batch: Batch,
 }
 
 impl Serving {
     /// Whether the driver may read from clients.
     pub fn reads_clients(&self) -> bool {
-        !self.is_handing_over && (self.refuses_all() || !self.queue.is_full())
+        !self.is_transferring && (self.refuses_all() || !self.queue.is_full())
     }
 
-    /// Refuse sets with new keys for as long as too many keys are held. The table grants a waiting set even
-    /// at its limit, so the driver calls this method regularly if memory is limited.
+    /// Refuse sets with new keys for as long as too many keys are held. The table grants a waiting
+    /// set even at its limit, so the driver calls this method regularly if memory is limited.
     pub fn check_held_keys(&mut self) {
         let Replica { table, term, .. } = &self.replica;
         let is_up_to_date = self.leading_term > 0 && self.leading_term == *term;
-        self.is_overfull = is_up_to_date && table.held_keys as u64 > table.limits.held_keys();
+        self.has_too_many_keys = is_up_to_date && table.held_keys as u64 > table.limits.held_keys();
     }
 
-    /// Report the events of the entries that are applied from now on. Only the first call has an effect.
+    /// Report the events of the entries that are applied from now on. Only the first call has an
+    /// effect.
     pub(super) fn begin_counting(&mut self) {
         self.baseline
             .get_or_insert_with(|| Totals::since(&self.replica.table, &Totals::default()));
     }
 
+    /// Whether this is a standalone server that can't log. It has no other node to send clients to.
     fn refuses_all(&self) -> bool {
         self.is_disk_full && self.is_alone
     }
 
+    /// Make a connection served, and queue the command that introduces it to every node's table.
     fn serve<S>(&mut self, connection: &mut Connection<S>) {
         connection.served.serves = true;
         let identity = connection.identity.as_ref().expect("a welcomed client");
@@ -120,6 +137,7 @@ impl Serving {
     }
 }
 
+/// Return the id of a connection's client, or 0 before the handshake has ended.
 fn client_of<S>(connection: &Connection<S>) -> u64 {
     connection
         .identity
@@ -145,17 +163,19 @@ impl Mode for Serving {
     }
 
     fn part_bytes<S>(&self, connection: &Connection<S>) -> usize {
-        match connection
-            .identity
-            .as_ref()
-            .map(|identity| self.queue.under_way(identity.client))
-        {
-            _ if connection.is_closing() || self.refuses_all() => PART_BYTES,
-            _ if !self.reads_clients() => 0,
-            None => PART_BYTES,
-            Some(0) if self.queue.is_half_full() => QUIET_PART_BYTES,
-            Some(under_way) if under_way >= UNDER_WAY_MAX || self.queue.is_half_full() => 0,
-            Some(_) => LOG_PART_BYTES,
+        if connection.is_closing() || self.refuses_all() {
+            return PART_BYTES;
+        }
+        if !self.reads_clients() {
+            return 0;
+        }
+        let Some(identity) = &connection.identity else {
+            return PART_BYTES;
+        };
+        match self.queue.under_way(identity.client) {
+            0 if self.queue.is_half_full() => QUIET_PART_BYTES,
+            requests if requests >= UNDER_WAY_MAX || self.queue.is_half_full() => 0,
+            _ => LOG_PART_BYTES,
         }
     }
 
@@ -180,11 +200,14 @@ impl Mode for Serving {
         } else {
             host_of(&connection.peer)
         };
-        if authority.role == ROLE_FOLLOWER
-            && serving
+        if authority.role != ROLE_FOLLOWER {
+            return;
+        }
+        let is_warning_due =
+            serving
                 .redirects
-                .add(identity.client, identity.hello_number, now, host)
-        {
+                .add(identity.client, identity.hello_number, now, host);
+        if is_warning_due {
             let text = format!(
                 "a client has come back for {} s, so it probably can't reach the leader; check the leader's firewall \
                  and --advertise address, or choose another leader with ticketingd admin transfer",
@@ -202,15 +225,11 @@ impl Mode for Serving {
     }
 
     fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64) {
-        let (connection, batch) = (
-            &mut dispatcher.connections[handle],
-            &mut dispatcher.mode.batch,
-        );
-        let (number, before, may_share) = (
-            connection.number,
-            connection.out.len(),
-            connection.may_share(),
-        );
+        let connection = &mut dispatcher.connections[handle];
+        let batch = &mut dispatcher.mode.batch;
+        let number = connection.number;
+        let before = connection.out.len();
+        let may_share = connection.may_share();
         batch.clear();
         let is_valid = batch.feed(
             number,
@@ -220,22 +239,14 @@ impl Mode for Serving {
             &mut connection.out,
         );
         if !batch.commands.is_empty() {
-            let (client, body, requests) = (
-                client_of(connection),
-                batch.data.clone(),
-                batch.commands.len(),
-            );
-            dispatcher.queue_requests(
-                handle,
-                TurnRun {
-                    number,
-                    client,
-                    kind: batch::FRAMES,
-                    body,
-                    requests,
-                },
-                now,
-            );
+            let run = TurnRun {
+                number,
+                client: client_of(connection),
+                kind: batch::FRAMES,
+                body: batch.data.clone(),
+                requests: batch.commands.len(),
+            };
+            dispatcher.queue_requests(handle, run, now);
         } else if connection.out.len() > before {
             // A client that only pings is idle, and needs no large buffer.
             connection.out.shrink_to_fit();
@@ -314,16 +325,17 @@ impl<S> Dispatcher<S, Serving> {
             }),
             leading_term: 0,
             term_version: settings.table_version,
-            is_handing_over: false,
+            is_transferring: false,
             answered: Vec::new(),
             is_alone: settings.is_durable_alone,
             is_disk_full: false,
-            is_overfull: false,
+            has_too_many_keys: false,
             leader_slot: UNKNOWN_SLOT,
             leaders_version: None,
             has_advertised_id: false,
             last_logged_leader: (UNKNOWN_SLOT, 0),
-            look: (0, 0),
+            signs_of_life_round: 0,
+            signs_of_life_ns: 0,
             batch: Batch::default(),
         };
         let in_cluster = Authority {
@@ -340,7 +352,8 @@ impl<S> Dispatcher<S, Serving> {
         Dispatcher::with_mode(serving, authority, limits, secrets, log)
     }
 
-    /// Return the handle of the connection with this number, if it still exists.
+    /// Return the handle of the connection with this number, if it still exists. A number's lower
+    /// half is the handle, which a later connection may have reused.
     pub(super) fn handle_of(&self, number: u64) -> Option<u32> {
         self.connections
             .get(number as u32)
@@ -350,6 +363,7 @@ impl<S> Dispatcher<S, Serving> {
 
     // Input
 
+    /// Queue a connection's requests for the log, and refuse at once those that can't be logged.
     fn queue_requests(&mut self, handle: u32, mut run: TurnRun, now: u64) {
         let serves = self.connections[handle].served.serves;
         if serves && self.mode.term_version < SHARING_VERSION {
@@ -357,7 +371,7 @@ impl<S> Dispatcher<S, Serving> {
             let refused = run.take_refused(|command, _| wire::is_sharing_op(command.op));
             self.answer_with_error(handle, ERROR_UPGRADE_PENDING, UPGRADE_PENDING, refused);
         }
-        if serves && self.mode.is_overfull {
+        if serves && self.mode.has_too_many_keys {
             self.refuse_new_keys(handle, &mut run, now);
         }
         if !serves || self.mode.refuses_all() {
@@ -367,10 +381,12 @@ impl<S> Dispatcher<S, Serving> {
         }
     }
 
-    /// Answer the sets that would add a key to the table. A resent request names no new key, so it passes.
+    /// Answer the sets that would add a key to the table. A resent request names no new key, so it
+    /// passes.
     fn refuse_new_keys(&mut self, handle: u32, run: &mut TurnRun, now: u64) {
         self.mode.check_held_keys();
-        let (connection, table) = (&mut self.connections[handle], &self.mode.replica.table);
+        let connection = &mut self.connections[handle];
+        let table = &self.mode.replica.table;
         let prefix = connection
             .identity
             .as_ref()
@@ -381,14 +397,14 @@ impl<S> Dispatcher<S, Serving> {
                 && command.keys(body).all(|key| key.starts_with(prefix))
                 && command.keys(body).any(|key| table.keys.find(key) == NONE)
         };
-        let refused = if self.mode.is_overfull {
+        let refused = if self.mode.has_too_many_keys {
             run.take_refused(adds_key)
         } else {
             Vec::new()
         };
-        refused.iter().for_each(|&request_id| {
-            wire::reply(&mut connection.out, wire::OVERLOADED, request_id, &[])
-        });
+        for &request_id in &refused {
+            wire::reply(&mut connection.out, wire::OVERLOADED, request_id, &[]);
+        }
         if !refused.is_empty() {
             self.log_limit("held_keys", table.limits.held_keys(), now);
         }
@@ -439,6 +455,7 @@ impl<S> Dispatcher<S, Serving> {
         &mut self.mode.replica
     }
 
+    /// Serve from a snapshot's replica. The reported totals continue from their current values.
     pub(super) fn install(&mut self, mut replica: Replica) {
         replica.table.report_slow_holds(self.limits.slow_hold_ms);
         if self.mode.baseline.is_some() {
@@ -457,11 +474,12 @@ impl<S> Dispatcher<S, Serving> {
         (&mut self.mode.queue, &self.mode.replica.table)
     }
 
-    /// Record whether the log has no room, and why. If so, a single server refuses requests, including
-    /// those in `unsynced`, which were proposed but will never reach the disk.
+    /// Record whether the log can't grow, and why. If so, a single server refuses requests,
+    /// including those in `unsynced`, which were proposed but will never reach the disk.
     pub(super) fn set_full(&mut self, is_full: bool, cause: &str, unsynced: Vec<TurnRun>) {
         let refused_all = self.mode.refuses_all();
-        (self.mode.is_disk_full, self.mode.full_cause) = (is_full, cause.into());
+        self.mode.is_disk_full = is_full;
+        self.mode.full_cause = cause.into();
         if refused_all && !is_full {
             for handle in self.client_handles() {
                 let connection = &mut self.connections[handle];
@@ -485,7 +503,8 @@ impl<S> Dispatcher<S, Serving> {
         }
     }
 
-    /// Apply an entry that came from the queue, and pass its replies to the clients.
+    /// Apply a committed entry that was made of `runs`, and pass its replies to the clients. The
+    /// caller must hold the leader lease.
     pub(super) fn apply(
         &mut self,
         entry: &Entry,
@@ -507,36 +526,37 @@ impl<S> Dispatcher<S, Serving> {
             }
         }
         let table = &mut self.mode.replica.table;
-        let (refused, events) = (take(&mut table.refused), take(&mut table.counts.events));
+        let refused = take(&mut table.refused);
+        let events = take(&mut table.counts.events);
         self.mode.replica.forget_results();
         for (number, frame) in refused {
             if let Some(handle) = self.handle_of(number) {
                 self.refuse(handle, Refusal::of_frame(&frame), now);
             }
         }
-        events
-            .into_iter()
-            .for_each(|event| self.log_table_event(event, now));
+        for event in events {
+            self.log_table_event(event, now);
+        }
         Ok(())
     }
 
     /// Complete the turn's output, and return when the next connection's timer is due, or `NEVER`.
     pub(super) fn finish_outputs(&mut self, now: u64, cluster_time_ns: u64) -> u64 {
         self.mode.cluster_time_ns = cluster_time_ns;
-        if now >= self.mode.look.1 {
+        if now >= self.mode.signs_of_life_ns {
             self.send_signs_of_life(now);
         }
         self.finish_endings(now);
         self.next_timer_ns()
     }
 
-    /// Tell clients whose pings are stuck behind their own requests that this node is alive.
+    /// Tell clients whose pings are stuck behind their own requests that this node is alive. A
+    /// client gets one if two rounds in a row find its input paused, with no reply in between.
     fn send_signs_of_life(&mut self, now: u64) {
-        let (before, _) = self.mode.look;
-        self.mode.look = (
-            before.wrapping_add(1),
-            now + self.limits.keepalive_s * SECOND / 2,
-        );
+        let previous_round = self.mode.signs_of_life_round;
+        let round = previous_round.wrapping_add(1);
+        self.mode.signs_of_life_round = round;
+        self.mode.signs_of_life_ns = now + self.limits.keepalive_s * SECOND / 2;
         for client in self.mode.queue.clients() {
             let Some(&handle) = self
                 .clients
@@ -546,7 +566,12 @@ impl<S> Dispatcher<S, Serving> {
                 continue;
             };
             let served = &mut self.connections[handle].served;
-            if served.serves && served.unanswered_at.replace(self.mode.look.0) == Some(before) {
+            if !served.serves {
+                continue;
+            }
+            let was_unanswered = served.unanswered_at == Some(previous_round);
+            served.unanswered_at = Some(round);
+            if was_unanswered {
                 self.send(handle, &frames::sign_of_life());
             }
         }
@@ -554,7 +579,7 @@ impl<S> Dispatcher<S, Serving> {
 
     // The leader
 
-    /// Notify clients if the leader has changed, and stop serving if this node has lost.
+    /// Notify clients if the leader has changed, and stop serving if this node has stepped down.
     pub(super) fn update_leader(&mut self, leadership: &Leadership, now: u64) {
         let leader = if self.mode.is_alone {
             ALONE
@@ -566,7 +591,8 @@ impl<S> Dispatcher<S, Serving> {
             slot: self.mode.leader_slot,
             address: &self.authority.leader,
         };
-        let (has_changed, cluster_id) = (leader != known, cluster_id(leadership.raft));
+        let has_changed = leader != known;
+        let cluster_id = cluster_id(leadership.raft);
         if has_changed || (!self.mode.has_advertised_id && !cluster_id.is_empty()) {
             self.advertise(leader, cluster_id, now);
         }
@@ -593,10 +619,11 @@ impl<S> Dispatcher<S, Serving> {
         let current = (self.mode.leader_slot, term);
         let (level, event) = match current {
             (UNKNOWN_SLOT, _) => (Level::Warning, "leader_lost"),
-            _ if std::mem::replace(&mut self.mode.last_logged_leader, current) == current => {
-                (Level::Info, "leader_heard")
+            _ if current == self.mode.last_logged_leader => (Level::Info, "leader_heard"),
+            _ => {
+                self.mode.last_logged_leader = current;
+                (Level::Info, "leader_changed")
             }
-            _ => (Level::Info, "leader_changed"),
         };
         let (slot, term) = self.mode.last_logged_leader;
         self.log.limited(now, level, event, "", || {
@@ -618,8 +645,8 @@ impl<S> Dispatcher<S, Serving> {
             }
         }
         self.mode.redirects.forget_visits();
-        (self.mode.leader_slot, self.mode.has_advertised_id) =
-            (leader.slot, !cluster_id.is_empty());
+        self.mode.leader_slot = leader.slot;
+        self.mode.has_advertised_id = !cluster_id.is_empty();
         self.authority = Authority {
             role: leader.role,
             fingerprint,
@@ -630,10 +657,8 @@ impl<S> Dispatcher<S, Serving> {
 
     /// Name the leader to the clients that aren't served and haven't been told yet.
     fn announce_leader(&mut self) {
-        let (leader_slot, frame) = (
-            self.mode.leader_slot,
-            frames::leader(&self.authority.leader),
-        );
+        let leader_slot = self.mode.leader_slot;
+        let frame = frames::leader(&self.authority.leader);
         for handle in self.client_handles() {
             let served = &mut self.connections[handle].served;
             if !served.serves && ![NOBODY.slot, served.reported_leader].contains(&leader_slot) {
@@ -644,8 +669,10 @@ impl<S> Dispatcher<S, Serving> {
     }
 
     /// Stop serving clients after losing leadership, and close the connections that were served.
+    /// Their queued requests are dropped.
     fn end_term(&mut self, now: u64) {
-        (self.mode.leading_term, self.mode.queue) = (0, TurnQueue::new(self.mode.queue.work_max));
+        self.mode.leading_term = 0;
+        self.mode.queue = TurnQueue::new(self.mode.queue.work_max);
         let frame = frames::leader(&self.authority.leader);
         let welcomed = self
             .connections
@@ -654,7 +681,8 @@ impl<S> Dispatcher<S, Serving> {
         for handle in welcomed.map(|(handle, _)| handle).collect::<Vec<_>>() {
             let connection = &mut self.connections[handle];
             connection.served.reported_leader = self.mode.leader_slot;
-            if take(&mut connection.served.serves) {
+            if connection.served.serves {
+                connection.served.serves = false;
                 self.end(
                     handle,
                     "leader_changed",

@@ -1,4 +1,8 @@
 //! Reads and writes snapshot files: Raft metadata and the serialised replica.
+//!
+//! A file has a header, the replica's *image* (its serialised state), and a CRC-32 of both. The
+//! header has the index, term and stamp of the last entry, the configuration at that entry, and the
+//! image's size. spec/FORMATS.md gives the layout.
 
 use blake2b_simd::{blake2b, Hash};
 use crc32fast::Hasher;
@@ -66,8 +70,10 @@ fn header(meta: &Snapshot, image_bytes: usize) -> Vec<u8> {
     .concat()
 }
 
-/// The file that `encode` would have returned at one moment, made in steps while the replica applies further entries.
-pub struct Copy {
+/// The file that `encode` would have returned at one moment, made in steps while the replica
+/// applies further entries.
+pub struct IncrementalCopy {
+    /// The bytes so far. They are a valid file only once `is_complete` is set.
     pub file: Vec<u8>,
     pub is_complete: bool,
     meta: Snapshot,
@@ -78,15 +84,17 @@ pub struct Copy {
     expected: Option<Hash>,
 }
 
-impl Copy {
+impl IncrementalCopy {
+    /// Fix the state to copy, and copy its waiters and connections.
     pub fn begin(replica: &mut Replica, configuration: &Configuration) -> Self {
         let meta = meta_of(replica, configuration);
         let expected = cfg!(debug_assertions).then(|| blake2b(&encode_as(&meta, replica)));
-        let (mut file, mut image_crc) = (header(&meta, 0), Hasher::new());
+        let mut file = header(&meta, 0);
+        let mut image_crc = Hasher::new();
         let header_bytes = file.len();
         replica.begin_dump(&mut file);
         image_crc.update(&file[header_bytes..]);
-        Copy {
+        IncrementalCopy {
             file,
             is_complete: false,
             meta,
@@ -96,15 +104,14 @@ impl Copy {
         }
     }
 
+    /// Copy about `step_bytes` of tickets, and finish the file if none are left.
     pub fn step(&mut self, replica: &mut Replica, step_bytes: usize) {
         let before = self.file.len();
         self.is_complete = image::continue_dump(&mut replica.table, &mut self.file, step_bytes);
         self.image_crc.update(&self.file[before..]);
         if self.is_complete {
-            let (header, mut crc) = (
-                header(&self.meta, self.file.len() - self.header_bytes),
-                Hasher::new(),
-            );
+            let header = header(&self.meta, self.file.len() - self.header_bytes);
+            let mut crc = Hasher::new();
             self.file[..self.header_bytes].copy_from_slice(&header);
             crc.update(&header);
             crc.combine(&self.image_crc);
@@ -125,16 +132,12 @@ pub fn decode(data: &[u8]) -> Result<(Snapshot, &[u8]), String> {
     let mut fields =
         Fields(without_crc(data).ok_or("the snapshot is damaged: its checksum doesn't match")?);
     let mut head = || {
-        let (_, index, term, stamp) = (
-            fields.take(SNAPSHOT_MAGIC.len())?,
-            fields.u64()?,
-            fields.u64()?,
-            fields.u64()?,
-        );
-        let (cluster_id, [slots, count]) = (
-            fields.take(CLUSTER_ID_BYTES)?.into(),
-            fields.array()?.map(usize::from),
-        );
+        fields.take(SNAPSHOT_MAGIC.len())?;
+        let index = fields.u64()?;
+        let term = fields.u64()?;
+        let stamp = fields.u64()?;
+        let cluster_id = fields.take(CLUSTER_ID_BYTES)?.into();
+        let [slots, count] = fields.array()?.map(usize::from);
         let configuration = Configuration {
             cluster_id,
             members: decode_members(fields.take(count * MEMBER_HEAD_BYTES)?),
@@ -160,6 +163,7 @@ pub fn decode(data: &[u8]) -> Result<(Snapshot, &[u8]), String> {
     }
 }
 
+/// Decode a file, load its replica, and check that both are at the same entry.
 pub fn read(data: &[u8]) -> Result<(Snapshot, Replica), String> {
     let (meta, image) = decode(data)?;
     let replica = Replica::load(image)?;
@@ -214,8 +218,8 @@ pub fn replay(
     Ok(())
 }
 
-/// Build the snapshot at `index` from the stored one and the log, and return its file and its checksum.
-/// This takes long, and the store may be written meanwhile.
+/// Build the snapshot at `index` from the stored one and the log, and return its file and its
+/// checksum. This takes long, and the store may be written meanwhile.
 pub fn make(reader: &Reader, index: u64) -> Result<(Vec<u8>, Checksum), String> {
     let (mut meta, mut replica) = match reader
         .mark()

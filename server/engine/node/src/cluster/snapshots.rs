@@ -1,13 +1,17 @@
-//! Decides when and how a node takes a snapshot. It copies its lock table itself: the waiters and connections at
-//! once, and the tickets in steps between its turns. If the first step would take long, another thread replays the log
-//! onto the previous snapshot instead, and the checksums must agree. If that thread fails, or is late and the first
-//! step is still quick, the node copies the table after all.
+//! Decides when and how a node takes a snapshot. It copies its lock table itself: the waiters and
+//! connections at once, and the tickets in steps between its turns. If the first step would take
+//! long, another thread replays the log onto the previous snapshot instead, and the checksums must
+//! agree. If that thread fails, or is late and the first step is still quick, the node copies the
+//! table after all.
+//!
+//! A finished snapshot compacts Raft's log in memory, but not before its last entry is synced. The
+//! log on disk is deleted only once the driver has stored the snapshot's file.
 
 use ticketing_table::deadlines::NEVER;
 
-use super::log_room::{LogRoom, DUE, LATE};
+use super::log_room::{LogRoom, LATE, SNAPSHOT_DUE};
 use super::replica::{Checksum, Replica};
-use super::snapshot_file::Copy;
+use super::snapshot_file::IncrementalCopy;
 use super::values::{Compacted, NodeSettings, SnapshotPolicy};
 use crate::fields::hex;
 use crate::raft::core::Raft;
@@ -15,86 +19,108 @@ use crate::raft::messages::{Entry, Snapshot};
 use crate::SECOND;
 
 /// A step of up to this many times `SnapshotPolicy::copy_cost` is too short to cause an election.
-const QUICK_COSTS: usize = 5;
+const QUICK_COPY_FACTOR: usize = 5;
+/// The delay before a snapshot that couldn't be stored is offered to the driver again.
 const RETRY_NS: u64 = SECOND;
 
 /// The snapshot in progress.
-struct Begun {
+struct InProgress {
+    /// The last entry that it covers.
     index: u64,
+    /// The live replica's checksum at that entry, which a replay must reproduce.
     checksum: Checksum,
-    /// See `LogRoom::position`.
+    /// `LogRoom::position` at that entry.
     position: u64,
     /// Its file, if the node copies the table itself. The entry may not be on disk yet.
-    copy: Option<Copy>,
+    copy: Option<IncrementalCopy>,
 }
 
+/// A finished snapshot that isn't on disk yet.
+#[derive(Clone)]
+struct Unstored {
+    compacted: Compacted,
+    /// `LogRoom::position` at its last entry.
+    position: u64,
+}
+
+/// Takes a node's snapshots, one at a time.
 pub struct Snapshots {
+    /// Whether a snapshot was asked for, however little the log has grown.
     pub is_requested: bool,
     /// The reason to stop, if the state rebuilt from the log differs from the live lock table.
     pub diverged: Option<String>,
+    /// A finished snapshot, until it is handed to the driver.
     pub compacted: Option<Compacted>,
-    pub room: LogRoom,
-    /// When to store the latest snapshot again, if storing it has failed.
+    pub log_usage: LogRoom,
+    /// When to store the latest snapshot again if storing it has failed, or else `NEVER`.
     pub retry_ns: u64,
     policy: SnapshotPolicy,
     /// This node's slot and the number of slots, which stagger the nodes' snapshots.
-    turn: (usize, usize),
+    slot: usize,
+    slots: usize,
+    /// The entries applied since the last snapshot was begun, plus any offset from
+    /// `stagger_counters`.
     entries: usize,
+    /// The same count in bytes.
     bytes: usize,
     /// The log's position when the last snapshot was begun.
     counted_from: u64,
+    /// The size of the latest snapshot's file, or 0 if there is none.
     file_bytes: usize,
-    begun: Option<Begun>,
-    /// Whether the other thread is at work.
-    is_making: bool,
-    /// The latest snapshot and its position in the log, until it is on disk.
-    unstored: Option<(Compacted, u64)>,
-    is_short_of_room: bool,
+    in_progress: Option<InProgress>,
+    /// Whether the other thread is replaying the log, even if its result is no longer wanted.
+    is_worker_busy: bool,
+    /// Kept so that storing it can be retried.
+    unstored: Option<Unstored>,
+    /// Whether the log can't grow, because of the disk or of its own limit.
+    is_disk_full: bool,
     /// Whether the stored log may be unreadable, so that no snapshot can build on it.
     is_log_bad: bool,
+    /// Whether the latest snapshot's file is unusable, and nothing has replaced it yet.
     is_file_bad: bool,
 }
 
 impl Snapshots {
-    /// `file_bytes` is the size of the latest snapshot file, or 0 if there is none. `stored_index` ends the log.
+    /// `file_bytes` is the size of the latest snapshot file, or 0 if there is none. `stored_index`
+    /// ends the log.
     pub fn new(settings: &NodeSettings, file_bytes: usize, stored_index: u64) -> Self {
         let mut snapshots = Snapshots {
             is_requested: false,
             diverged: None,
             compacted: None,
-            room: LogRoom::new(settings.policy, file_bytes, stored_index),
+            log_usage: LogRoom::new(settings.policy, file_bytes, stored_index),
             retry_ns: NEVER,
             policy: settings.policy,
-            turn: (settings.slot.into(), settings.slots()),
+            slot: settings.slot.into(),
+            slots: settings.slots(),
             entries: 0,
             bytes: 0,
             counted_from: 0,
             file_bytes,
-            begun: None,
-            is_making: false,
+            in_progress: None,
+            is_worker_busy: false,
             unstored: None,
-            is_short_of_room: false,
+            is_disk_full: false,
             is_log_bad: false,
             is_file_bad: false,
         };
         if file_bytes == 0 {
-            snapshots.begin_count();
+            snapshots.stagger_counters();
         }
         snapshots
     }
 
-    fn begin_count(&mut self) {
-        let (slot, slots) = self.turn;
-        (self.entries, self.bytes) = (
-            self.policy.entries * slot / slots,
-            self.policy.bytes * slot / slots,
-        );
-        self.counted_from = self.room.position;
+    /// Start the counters at an offset for this slot, so that the nodes don't all take their
+    /// snapshots at once.
+    fn stagger_counters(&mut self) {
+        self.entries = self.policy.entries * self.slot / self.slots;
+        self.bytes = self.policy.bytes * self.slot / self.slots;
+        self.counted_from = self.log_usage.position;
     }
 
     /// Record whether the disk is full. If it is, a snapshot frees some space.
     pub fn disk_full(&mut self, is_full: bool) {
-        self.is_short_of_room = is_full;
+        self.is_disk_full = is_full;
     }
 
     /// Make the next snapshot from memory, and keep no entries behind it.
@@ -104,9 +130,10 @@ impl Snapshots {
 
     /// Replace the whole log with a snapshot from memory. Return false if that is under way.
     pub fn replace_log(&mut self, raft: &Raft, replica: &mut Replica) -> bool {
-        if std::mem::replace(&mut self.is_log_bad, true) && self.has_copy() {
+        if self.is_log_bad && self.has_copy() {
             return false;
         }
+        self.is_log_bad = true;
         self.begin(raft, replica, true);
         true
     }
@@ -114,10 +141,11 @@ impl Snapshots {
     /// The disk space that the next snapshot may need, or None if it would free nothing.
     pub fn reserved_bytes(&self, raft: &Raft, replica: &Replica) -> Option<usize> {
         let frees_some = self.unstored.is_some() || replica.index > raft.log.base_index();
-        frees_some.then(|| self.file_bytes.max(replica.most_bytes()))
+        frees_some.then(|| self.file_bytes.max(replica.dump_bytes_max()))
     }
 
-    /// Replace the file of the snapshot at `index` from memory. Return false if that is done or under way.
+    /// Replace the file of the snapshot at `index` from memory. Return false if that is done or
+    /// under way.
     pub fn file_is_bad(&mut self, raft: &Raft, replica: &mut Replica, index: u64) -> bool {
         if self.is_file_bad
             || raft
@@ -136,55 +164,63 @@ impl Snapshots {
     pub fn count(&mut self, entry: &Entry) {
         self.entries += 1;
         self.bytes = self.bytes.saturating_add(entry.size());
-        self.room.count(entry);
+        self.log_usage.count(entry);
     }
 
     /// Record that a snapshot from the leader has replaced the lock table.
     pub fn installed(&mut self, file_bytes: usize) {
-        (self.file_bytes, self.begun, self.unstored, self.retry_ns) =
-            (file_bytes, None, None, NEVER);
-        (self.is_file_bad, self.is_log_bad) = (false, false);
-        self.room.cover(self.room.position, file_bytes);
-        self.begin_count();
+        self.file_bytes = file_bytes;
+        self.in_progress = None;
+        self.unstored = None;
+        self.retry_ns = NEVER;
+        self.is_file_bad = false;
+        self.is_log_bad = false;
+        self.log_usage.cover(self.log_usage.position, file_bytes);
+        self.stagger_counters();
     }
 
-    pub fn is_under_way(&self) -> bool {
-        self.begun.is_some()
+    pub fn is_in_progress(&self) -> bool {
+        self.in_progress.is_some()
     }
 
     /// Return whether `advance` has more steps to take.
     pub fn is_copying(&self) -> bool {
-        self.begun
+        self.in_progress
             .as_ref()
             .and_then(|begun| begun.copy.as_ref())
             .is_some_and(|copy| !copy.is_complete)
     }
 
     fn has_copy(&self) -> bool {
-        self.begun
+        self.in_progress
             .as_ref()
             .is_some_and(|begun| begun.copy.is_some())
     }
 
-    /// Start a snapshot if one is due, or continue the one in progress. Return the entry at which the
-    /// other thread must make one, if any.
+    /// Start a snapshot if one is due, or continue the one in progress. Return the entry at which
+    /// the other thread must make one, if any.
     pub fn advance(&mut self, raft: &mut Raft, replica: &mut Replica, now: u64) -> Option<u64> {
         if !self.has_copy() {
             self.begin_if_due(raft, replica);
         }
-        if self.begun.is_none() && now >= self.retry_ns {
-            (self.compacted, self.retry_ns) =
-                (self.unstored.clone().map(|(compacted, _)| compacted), NEVER);
+        if self.in_progress.is_none() && now >= self.retry_ns {
+            self.compacted = self.unstored.clone().map(|unstored| unstored.compacted);
+            self.retry_ns = NEVER;
         }
-        let Begun {
+        let InProgress {
             index,
             position,
             ref mut copy,
             ..
-        } = *self.begun.as_mut()?;
+        } = *self.in_progress.as_mut()?;
         let is_stable = index <= raft.stable_index();
         let Some(copy) = copy else {
-            return (is_stable && !std::mem::replace(&mut self.is_making, true)).then_some(index);
+            // The other thread reads the entries from the disk.
+            if !is_stable || self.is_worker_busy {
+                return None;
+            }
+            self.is_worker_busy = true;
+            return Some(index);
         };
         if !copy.is_complete {
             copy.step(replica, self.policy.step_bytes);
@@ -197,25 +233,31 @@ impl Snapshots {
     }
 
     fn begin_if_due(&mut self, raft: &Raft, replica: &mut Replica) {
-        let (eighths, is_unstored) = (self.room.eighths(), self.unstored.is_some());
-        let can_copy = |costs| {
+        let eighths = self.log_usage.eighths();
+        let is_unstored = self.unstored.is_some();
+        let can_copy = |factor| {
             self.policy
                 .copy_cost
-                .is_some_and(|cost| replica.copy_cost() <= costs * cost)
+                .is_some_and(|cost| replica.copy_cost() <= factor * cost)
         };
-        if self.is_short_of_room && !is_unstored && replica.index > raft.log.base_index() {
+        if self.is_disk_full && !is_unstored && replica.index > raft.log.base_index() {
             // The node serves nobody, so a long step does no harm.
             self.begin(raft, replica, true);
-        } else if self.is_making || self.begun.is_some() {
+        } else if self.is_worker_busy || self.in_progress.is_some() {
             // The thread can't keep up with the log. Its result will be discarded.
-            if eighths >= LATE && !is_unstored && can_copy(QUICK_COSTS) {
+            if eighths >= LATE && !is_unstored && can_copy(QUICK_COPY_FACTOR) {
                 self.begin(raft, replica, true);
             }
         } else if replica.index > raft.snapshot_index()
-            && (self.is_requested || (!is_unstored && (eighths >= DUE || self.has_grown())))
+            && (self.is_requested
+                || (!is_unstored && (eighths >= SNAPSHOT_DUE || self.has_grown())))
         {
-            let is_from_memory =
-                self.is_log_bad || can_copy(if eighths >= LATE { QUICK_COSTS } else { 1 });
+            let is_from_memory = self.is_log_bad
+                || can_copy(if eighths >= LATE {
+                    QUICK_COPY_FACTOR
+                } else {
+                    1
+                });
             // Storing a snapshot deletes the log that a replay would read.
             if is_from_memory || !is_unstored || self.retry_ns != NEVER {
                 self.begin(raft, replica, is_from_memory);
@@ -223,43 +265,45 @@ impl Snapshots {
         }
     }
 
+    /// Return whether the log has grown enough for a regular snapshot. See `SnapshotPolicy`.
     fn has_grown(&self) -> bool {
         let policy = &self.policy;
-        let is_worth_it =
-            self.room.position - self.counted_from >= policy.files as u64 * self.file_bytes as u64;
+        let is_worth_it = self.log_usage.position - self.counted_from
+            >= policy.files as u64 * self.file_bytes as u64;
         is_worth_it && (self.entries >= policy.entries || self.bytes >= policy.bytes)
     }
 
+    /// Start a snapshot at the last applied entry, in place of any that is in progress.
     fn begin(&mut self, raft: &Raft, replica: &mut Replica, is_from_memory: bool) {
-        let copy = is_from_memory.then(|| Copy::begin(replica, raft.history.at(replica.index)));
-        let position = self.room.position;
-        self.begun = Some(Begun {
+        let copy =
+            is_from_memory.then(|| IncrementalCopy::begin(replica, raft.history.at(replica.index)));
+        let position = self.log_usage.position;
+        self.in_progress = Some(InProgress {
             index: replica.index,
             checksum: replica.checksum,
             position,
             copy,
         });
-        (
-            self.entries,
-            self.bytes,
-            self.counted_from,
-            self.is_requested,
-        ) = (0, 0, position, false);
+        self.entries = 0;
+        self.bytes = 0;
+        self.counted_from = position;
+        self.is_requested = false;
     }
 
-    /// Handle the other thread's result, which is None if it has failed. Return whether it was still wanted.
+    /// Handle the other thread's result, which is None if it has failed. Return whether it was
+    /// still wanted.
     pub fn made(
         &mut self,
         raft: &mut Raft,
         index: u64,
         result: Option<(Vec<u8>, Checksum)>,
     ) -> bool {
-        self.is_making = false;
+        self.is_worker_busy = false;
         // A newer snapshot may have been installed or begun in the meantime.
-        let Some(begun) = self
-            .begun
-            .take_if(|begun| begun.index == index && begun.copy.is_none())
-        else {
+        let wanted = self
+            .in_progress
+            .take_if(|begun| begun.index == index && begun.copy.is_none());
+        let Some(begun) = wanted else {
             return false;
         };
         match result {
@@ -267,7 +311,8 @@ impl Snapshots {
                 self.compact(raft, index, begun.position, file)
             }
             Some((_, checksum)) => {
-                let (replayed, own) = (hex(&checksum), hex(&begun.checksum));
+                let replayed = hex(&checksum);
+                let own = hex(&begun.checksum);
                 self.diverged = Some(format!(
                     "replaying the log to entry {index} gave {replayed}, but this node has {own}"
                 ));
@@ -277,34 +322,37 @@ impl Snapshots {
         true
     }
 
+    /// Compact Raft's log in memory, and leave the finished file for the driver to store.
     fn compact(&mut self, raft: &mut Raft, index: u64, position: u64, file: Vec<u8>) {
         let snapshot = raft.compact(index, self.trailing(raft, index));
-        (
-            self.begun,
-            self.file_bytes,
-            self.is_file_bad,
-            self.is_log_bad,
-        ) = (None, file.len(), false, false);
+        self.in_progress = None;
+        self.file_bytes = file.len();
+        self.is_file_bad = false;
+        self.is_log_bad = false;
         let compacted = Compacted {
             snapshot,
             file: file.into(),
             base_index: raft.log.base_index(),
         };
-        (self.unstored, self.retry_ns) = (Some((compacted.clone(), position)), NEVER);
+        self.unstored = Some(Unstored {
+            compacted: compacted.clone(),
+            position,
+        });
+        self.retry_ns = NEVER;
         self.compacted = Some(compacted);
     }
 
-    /// Record that a snapshot is on disk, or that there was no room for it.
+    /// Record that a snapshot is on disk, or that there was no free space for it.
     pub fn written(&mut self, snapshot: &Snapshot, is_stored: bool, now: u64) {
-        let Some(&(_, position)) = self
+        let Some(&Unstored { position, .. }) = self
             .unstored
             .as_ref()
-            .filter(|(it, _)| it.snapshot == *snapshot)
+            .filter(|unstored| unstored.compacted.snapshot == *snapshot)
         else {
             return;
         };
         if is_stored {
-            self.room.cover(position, self.file_bytes);
+            self.log_usage.cover(position, self.file_bytes);
             self.unstored = None;
         }
         self.retry_ns = if is_stored { NEVER } else { now + RETRY_NS };
@@ -312,25 +360,20 @@ impl Snapshots {
 
     /// Return how many entries to keep, so that followers that lag a little need no snapshot.
     fn trailing(&self, raft: &Raft, index: u64) -> u64 {
-        if self.is_short_of_room || self.is_log_bad {
+        if self.is_disk_full || self.is_log_bad {
             return 0;
         }
-        let (first, mut size) = (
-            raft.log
-                .base_index()
-                .max(index.saturating_sub(self.policy.trailing))
-                + 1,
-            0,
-        );
-        let kept = raft
-            .log
-            .slice(first, index)
-            .iter()
-            .rev()
-            .take_while(|entry| {
-                size += entry.size();
-                size <= self.policy.trailing_bytes
-            });
-        kept.count() as u64
+        let base_index = raft.log.base_index();
+        let first = base_index.max(index.saturating_sub(self.policy.trailing)) + 1;
+        let mut kept = 0;
+        let mut size = 0;
+        for entry in raft.log.slice(first, index).iter().rev() {
+            size += entry.size();
+            if size > self.policy.trailing_bytes {
+                break;
+            }
+            kept += 1;
+        }
+        kept
     }
 }

@@ -11,13 +11,18 @@ use crate::raft::state::Role;
 pub enum Kind {
     Voter,
     Learner,
+    /// The slot has no voter in the current configuration.
     #[default]
     Vacant,
 }
 
 impl Kind {
     pub fn name(self) -> &'static str {
-        ["voter", "learner", "vacant"][self as usize]
+        match self {
+            Kind::Voter => "voter",
+            Kind::Learner => "learner",
+            Kind::Vacant => "vacant",
+        }
     }
 }
 
@@ -29,8 +34,10 @@ pub struct MemberStatus {
     /// The address at which clients reach the member.
     pub address: String,
     pub kind: Kind,
+    /// Whether the member is connected to this node, or is this node.
     pub is_up: bool,
-    /// The number of entries that aren't on the member's disk yet. Only a leader that has reached it knows it.
+    /// The number of entries that aren't on the member's disk yet. Only a leader that has reached
+    /// it knows it.
     pub lag: Option<u64>,
     /// The time since the member last answered this leader.
     pub heard_ns_ago: Option<u64>,
@@ -50,11 +57,14 @@ pub struct ClusterStatus {
     pub leader_slot: Option<u8>,
     pub is_voter: bool,
     pub voters: usize,
+    /// The commit index.
     pub commit: u64,
+    /// The index of the last entry in the lock table.
     pub applied: u64,
     /// The number of queued requests, plus the number of proposed entries not yet applied.
     pub pending: usize,
     pub cluster_time_ns: u64,
+    /// The replica's checksum, which is the same on all nodes with the same `applied`.
     pub checksum: Checksum,
     /// The last entry in the latest snapshot, or 0.
     pub snapshot_index: u64,
@@ -71,7 +81,8 @@ pub fn leader_slot(raft: &Raft) -> Option<u8> {
 impl ClusterStatus {
     /// Return the node's status as of its last turn.
     pub fn of<S>(node: &ClusterNode<S>) -> Self {
-        let (raft, replica) = (node.raft(), node.replica());
+        let raft = node.raft();
+        let replica = node.replica();
         ClusterStatus {
             role: raft.role(),
             slot: node.settings.slot,
@@ -102,7 +113,8 @@ fn followers(raft: &Raft) -> &[Progress] {
 }
 
 fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {
-    let (raft, configuration) = (node.raft(), node.raft().configuration());
+    let raft = node.raft();
+    let configuration = node.raft().configuration();
     let holders = (0..configuration.slots.max(node.settings.slots()) as u8).map(|slot| {
         match configuration.holder(slot) {
             Some(holder) => member(node, slot, holder, Kind::Voter),
@@ -123,13 +135,13 @@ fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {
 }
 
 fn member<S>(node: &ClusterNode<S>, slot: u8, node_id: u64, kind: Kind) -> MemberStatus {
-    let (raft, hello, (used, own)) = (
-        node.raft(),
-        node.members().hello_of(node_id),
-        node.table_versions(),
-    );
-    let (is_self, peer) = (node_id == raft.node_id, find(followers(raft), node_id));
-    // A new leader's `matched` begins at 0. That counts as lag only for a peer that is there, and still confirms nothing.
+    let raft = node.raft();
+    let hello = node.members().hello_of(node_id);
+    let (used, own) = node.table_versions();
+    let is_self = node_id == raft.node_id;
+    let peer = find(followers(raft), node_id);
+    // A new leader's match index for a peer begins at 0. That counts as lag only for a peer that is
+    // there, and still confirms nothing.
     let known = peer
         .filter(|peer| peer.matched > 0 || peer.is_reverted || (peer.answered && hello.is_some()));
     let matched = if is_self && raft.is_leader() {

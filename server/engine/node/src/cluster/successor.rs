@@ -1,7 +1,9 @@
 //! Decides which of two clusters stops when their nodes meet, as they do after a recovery.
 //!
-//! A successor gives way to the cluster that it replaced until it is *in use*: it has granted or extended a
-//! ticket, or has a second voter. From then on clients or nodes rely on it, so the old cluster stops.
+//! Recovering from a lost quorum makes a new cluster, the *successor*, from one node's data. If the
+//! old cluster returns, both could grant the same keys. The successor is the one to stop until it
+//! is *in use*: it has granted or extended a ticket, or has a second voter. From then on clients or
+//! nodes rely on it, so the old cluster stops.
 
 use ticketing_table::counts::Answer;
 use ticketing_table::table::Table;
@@ -18,8 +20,8 @@ use crate::storage::replaced::read_replaced;
 use crate::storage::stop_files::StopFile;
 use crate::storage::store::Opened;
 
-/// Return the clusters that a directory's cluster has replaced. The inner error says why the snapshot or
-/// the log is invalid.
+/// Return the clusters that a directory's cluster has replaced. The inner error says why the
+/// snapshot or the log is invalid.
 pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Succession, String>> {
     let Opened {
         store,
@@ -46,10 +48,8 @@ pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Successi
     };
     // The first grant reaches the log before it reaches the file, so a crash may have come between.
     Ok(snapshot_file::read(file).and_then(|(_, mut replica)| {
-        let (before, last) = (
-            confirmations(&replica.table),
-            restored.entries.last().map_or(0, |entry| entry.index),
-        );
+        let before = confirmations(&replica.table);
+        let last = restored.entries.last().map_or(0, |entry| entry.index);
         snapshot_file::replay(&mut replica, store.reader(), last, |_| Ok(()))?;
         Ok(if confirmations(&replica.table) > before {
             succession.in_use()
@@ -72,7 +72,10 @@ fn confirmations(table: &Table) -> u64 {
 /// Tracks which clusters a node's cluster has replaced, and whether it is in use.
 pub(super) struct Successor {
     pub succession: Succession,
+    /// Whether `succession` has been handed to the driver for storing, or needn't be.
     is_stored: bool,
+    /// The table's count of grants and extensions when it was loaded. Any more put the cluster in
+    /// use.
     confirmations: u64,
 }
 
@@ -88,7 +91,11 @@ impl Successor {
 
     /// Return the record if it must be stored.
     pub fn take_changed(&mut self) -> Option<Succession> {
-        (!std::mem::replace(&mut self.is_stored, true)).then(|| self.succession.clone())
+        if self.is_stored {
+            return None;
+        }
+        self.is_stored = true;
+        Some(self.succession.clone())
     }
 
     /// Start with a table from a snapshot, whose counts are arbitrary.
@@ -101,20 +108,22 @@ impl Successor {
         if self.succession.pending.is_empty() {
             return;
         }
-        // A second voter counts only once it is committed. Until then, this node can't grant anything, and it
-        // neither gives way nor stops others.
+        // A second voter counts only once it is committed. Until then, this node can't grant
+        // anything, and it stops neither itself nor others.
         let has_grown = raft.history.at(replica.index).members.len() > 1;
         if has_grown || confirmations(&replica.table) > self.confirmations {
-            (self.succession, self.is_stored) = (self.succession.in_use(), false);
+            self.succession = self.succession.in_use();
+            self.is_stored = false;
         }
     }
 
     /// Take over a peer's record if it is about the cluster `cluster_id` and says more.
     pub fn learn(&mut self, theirs: &Succession, cluster_id: &[u8]) {
         let known = &self.succession;
-        let is_news = known.cluster_id != cluster_id || theirs.ousted.len() > known.ousted.len();
-        if theirs.cluster_id == cluster_id && is_news {
-            (self.succession, self.is_stored) = (theirs.clone(), false);
+        let is_newer = known.cluster_id != cluster_id || theirs.ousted.len() > known.ousted.len();
+        if theirs.cluster_id == cluster_id && is_newer {
+            self.succession = theirs.clone();
+            self.is_stored = false;
         }
     }
 }
@@ -137,7 +146,7 @@ pub(super) fn must_stop(own: &PeerHello, other: &PeerHello) -> Option<Stop> {
         ids.iter().any(|id| id[..] == hello.cluster_id)
     };
     let is_alone = ours.is_alone == Some(true);
-    // A release without the extras knows nothing of successors, and never stops for one.
+    // A release whose hello has no `extras` knows nothing of successors, and never stops for one.
     match &other.extras {
         Some(theirs) if lists(&theirs.succession.ousted, own) => stop(StopFile::Replaced),
         Some(_) if lists(&ours.succession.ousted, other) => None,

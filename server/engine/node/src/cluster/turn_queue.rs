@@ -1,4 +1,8 @@
 //! The queue of requests that have not been added to the log yet. It gives all clients fair access.
+//!
+//! No client has to wait for another's whole backlog, because each has a quota of every entry's
+//! work budget. Requests of different clients may thus be reordered. Those of one client stay in
+//! order, even if it reconnects.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -10,10 +14,14 @@ use super::entries::{BYTES_MAX, REQUESTS_MAX, SHARE_MAX};
 
 /// Consecutive commands from one connection, in the form that a `BATCH` has.
 pub struct TurnRun {
+    /// The connection's number, or 0 for an operator's forced release.
     pub number: u64,
+    /// The client's id, which stays the same when it reconnects.
     pub client: u64,
+    /// `FRAMES` for a client's requests. The server adds `CONNECT`, `DETACH` and `FORCED` itself.
     pub kind: u8,
     pub body: Vec<u8>,
+    /// The number of requests in `body`, without pings. A command of the server counts as one.
     pub requests: usize,
 }
 
@@ -80,30 +88,33 @@ pub fn encode(runs: &[TurnRun]) -> Vec<u8> {
 }
 
 pub struct TurnQueue {
+    /// The number of queued requests.
     pub requests: usize,
+    /// The bytes that the queued runs would take in an entry.
     pub size: usize,
     /// The work budget of one entry.
     pub work_max: usize,
     runs: VecDeque<TurnRun>,
-    /// The number of each client's requests that have not been applied yet, from all its connections.
+    /// The number of each client's requests that have not been applied yet, from all its
+    /// connections.
     under_way: HashMap<u64, usize>,
-    /// The clients that used up their quota in entries that are not applied yet, with their requests there.
+    /// The clients that used up their quota in entries that are not applied yet, with their
+    /// requests there.
     busy: HashMap<u64, usize>,
-    /// Only reused.
+    /// A scratch buffer for parsing, kept to avoid allocations.
     commands: Vec<Command>,
 }
 
 impl TurnQueue {
     pub fn new(work_max: usize) -> Self {
-        let (runs, under_way, busy, commands) = Default::default();
         TurnQueue {
             requests: 0,
             size: 0,
             work_max,
-            runs,
-            under_way,
-            busy,
-            commands,
+            runs: VecDeque::new(),
+            under_way: HashMap::new(),
+            busy: HashMap::new(),
+            commands: Vec::new(),
         }
     }
 
@@ -115,6 +126,7 @@ impl TurnQueue {
         self.requests >= REQUESTS_MAX / 2 || self.size >= BYTES_MAX / 2
     }
 
+    /// Whether every queued request is from a client that already has its quota in flight.
     pub fn has_only_busy_clients(&self) -> bool {
         !self.busy.is_empty()
             && self
@@ -138,7 +150,8 @@ impl TurnQueue {
     }
 
     fn take_all(&mut self) -> Vec<TurnRun> {
-        (self.requests, self.size) = (0, 0);
+        self.requests = 0;
+        self.size = 0;
         self.runs.drain(..).collect()
     }
 
@@ -146,7 +159,7 @@ impl TurnQueue {
         self.under_way.get(&client).copied().unwrap_or(0)
     }
 
-    /// Return the clients that have requests under way, in ascending order.
+    /// Return the clients that have outstanding requests, in ascending order.
     pub fn clients(&self) -> Vec<u64> {
         let mut clients: Vec<u64> = self.under_way.keys().copied().collect();
         clients.sort_unstable();
@@ -166,25 +179,27 @@ impl TurnQueue {
         }
     }
 
-    /// Return how many of a run's requests fit into `room`, and their cost. The last one may exceed it.
+    /// Return how many of a run's requests fit into `budget`, and their cost. The last one may
+    /// exceed it.
     fn fit_to_budget(
         commands: &mut Vec<Command>,
         table: &Table,
         run: &TurnRun,
-        room: usize,
+        budget: usize,
     ) -> (usize, usize) {
         if run.kind != FRAMES {
             return (1, 1);
         }
         commands.clear();
         wire::read_frames(&run.body, 0, run.body.len(), true, commands);
-        table.fit_to_budget(run.client, commands, &run.body, room)
+        table.fit_to_budget(run.client, commands, &run.body, budget)
     }
 
-    /// Dequeue the requests for the next entry, and return them with their total cost. Each client first
-    /// gets its quota of the work budget, and the rest goes to the oldest requests.
+    /// Dequeue the requests for the next entry, and return them with their total cost. Each client
+    /// first gets its quota of the work budget, and the rest goes to the oldest requests.
     pub fn take(&mut self, table: &Table) -> (Vec<TurnRun>, usize) {
         if self.requests < SHARE_MAX && self.size < BYTES_MAX {
+            // Usually, all requests together cost less than one client's quota.
             let cost = |run| Self::fit_to_budget(&mut self.commands, table, run, SHARE_MAX).1;
             let work = self.runs.iter().map(cost).sum();
             if work < SHARE_MAX {
@@ -192,12 +207,12 @@ impl TurnQueue {
             }
         }
         let mut entry = Taken::default();
-        let (spent, late) = self.take_shares(table, SHARE_MAX, &mut entry);
-        if !late.is_empty() {
+        let (spent, deferred) = self.take_shares(table, SHARE_MAX, &mut entry);
+        if !deferred.is_empty() {
             // The sort is stable, so each client's requests stay in order.
             self.runs
                 .make_contiguous()
-                .sort_by_key(|run| late.contains(&run.client));
+                .sort_by_key(|run| deferred.contains(&run.client));
         }
         self.take_shares(table, self.work_max, &mut entry);
         for run in &entry.runs {
@@ -214,51 +229,51 @@ impl TurnQueue {
         (entry.runs, entry.work)
     }
 
-    /// Add up to `share` of work from each client to `entry`. Return what each has spent, and the clients
-    /// that had more.
+    /// Add up to `share` of work from each client to `entry`. Return what each has spent, and the
+    /// clients that had more.
     fn take_shares(
         &mut self,
         table: &Table,
         share: usize,
         entry: &mut Taken,
     ) -> (HashMap<u64, usize>, HashSet<u64>) {
-        let (mut room, mut spent, mut late) = (
-            self.work_max.saturating_sub(entry.work),
-            HashMap::new(),
-            Vec::new(),
-        );
-        while room > 0 && entry.size < BYTES_MAX {
+        let mut budget = self.work_max.saturating_sub(entry.work);
+        let mut spent = HashMap::new();
+        let mut deferred = Vec::new();
+        while budget > 0 && entry.size < BYTES_MAX {
             let Some(mut run) = self.runs.pop_front() else {
                 break;
             };
             let spent = spent.entry(run.client).or_default();
-            let mine = share.saturating_sub(*spent);
-            if mine == 0 {
-                late.push(run);
+            let quota = share.saturating_sub(*spent);
+            if quota == 0 {
+                deferred.push(run);
                 continue;
             }
             let (count, cost) =
-                Self::fit_to_budget(&mut self.commands, table, &run, mine.min(room));
-            // One request can cost more than the whole budget, and must leave room for other clients.
-            room = room.saturating_sub(cost.min(mine));
+                Self::fit_to_budget(&mut self.commands, table, &run, quota.min(budget));
+            // One request can cost more than the whole budget, and must leave some of it to other
+            // clients.
+            budget = budget.saturating_sub(cost.min(quota));
             entry.work += cost;
             *spent += cost;
             if count < run.requests {
-                late.push(run.cut(count));
+                deferred.push(run.cut(count));
                 self.size += RUN_BYTES;
                 *spent = share;
             }
             entry.size += run.size();
             entry.runs.push(run);
         }
-        let clients = late.iter().map(|run| run.client).collect();
-        late.into_iter()
-            .rev()
-            .for_each(|run| self.runs.push_front(run));
+        let clients = deferred.iter().map(|run| run.client).collect();
+        for run in deferred.into_iter().rev() {
+            self.runs.push_front(run);
+        }
         (spent, clients)
     }
 }
 
+/// The contents of the entry that is being filled, with their cost and their size in bytes.
 #[derive(Default)]
 struct Taken {
     runs: Vec<TurnRun>,

@@ -15,6 +15,7 @@ pub type File = Arc<Vec<u8>>;
 /// This node's identity, and the addresses of all nodes in the cluster.
 #[derive(Clone)]
 pub struct NodeSettings {
+    /// This node's index in `addresses`.
     pub slot: u8,
     pub node_id: u64,
     /// The id of the cluster that this node belongs to or has been in contact with, or nothing.
@@ -23,13 +24,16 @@ pub struct NodeSettings {
     pub is_durable_alone: bool,
     /// The address at which clients reach each slot.
     pub addresses: Vec<Vec<u8>>,
+    /// How long holders and waiters have to reconnect after this node has become the leader.
     pub failover_grace_ms: u64,
     /// The highest table version that this node supports. Tests lower it to imitate an old node.
     pub table_version: u8,
     /// How long a cluster grants nothing if it is founded with this node.
     pub restart_grace_ms: u64,
+    /// The clusters that this node's cluster has replaced, as stored at the start.
     pub succession: Succession,
     pub timing: Timing,
+    /// Raft's flow control. The node raises `unsynced_entries`; see `proposals::widen_windows`.
     pub windows: Windows,
     pub policy: SnapshotPolicy,
 }
@@ -40,17 +44,25 @@ impl NodeSettings {
     }
 }
 
-/// Controls when snapshots are taken and how much of the log is retained. See `cluster/values.py`.
+/// Controls when snapshots are taken and how much of the log is retained.
 #[derive(Clone, Copy)]
 pub struct SnapshotPolicy {
+    /// A snapshot is due after this many applied entries, subject to `files`.
     pub entries: usize,
+    /// It is also due after this many bytes of them, subject to `files`.
     pub bytes: usize,
+    /// The new entries must take this many times the disk space of the last snapshot, so that large
+    /// snapshots are taken less often.
     pub files: usize,
-    /// A table whose `Replica::copy_cost` is higher, or any table if this is None, is rebuilt from the log.
+    /// A table whose `Replica::copy_cost` is higher, or any table if this is None, is rebuilt from
+    /// the log.
     pub copy_cost: Option<usize>,
     /// How much of a snapshot the node copies in one turn.
     pub step_bytes: usize,
+    /// The most entries to keep behind a snapshot, so that followers that lag a little don't need
+    /// it.
     pub trailing: u64,
+    /// The limit on the total size of those entries.
     pub trailing_bytes: usize,
     /// The limit of the log on disk, or twice `files` snapshots if that is more. See `log_room`.
     pub log_bytes: usize,
@@ -106,25 +118,32 @@ impl From<StopFile> for Stop {
     }
 }
 
+/// A message for a peer.
 pub enum Outgoing {
     Raft(Message),
+    /// A new cluster's first entry, for a member whose log is empty.
     Found(Found),
 }
 
-/// The I/O that a node requests in `end_turn` or `apply`. `effects::Interpreter` performs it in order.
+/// The I/O that a node requests in `end_turn` or `apply`. `effects::Interpreter` performs it in
+/// order.
 #[derive(Default)]
 pub struct NodeEffects {
+    /// The hard state, entries and received snapshot to write and sync.
     pub save: Option<Save>,
     /// The file of `save`'s snapshot.
     pub install: Option<File>,
+    /// Messages that depend on no unsynced save, and are sent at once.
     pub now: Vec<Outgoing>,
     /// Messages to send once all saves up to the number `after` are on disk.
     pub after_sync: Vec<Message>,
     pub after: u64,
-    /// The first and last entry that must be read from the disk, because their payloads aren't in memory.
+    /// The first and last entry that must be read from the disk, because their payloads aren't in
+    /// memory.
     pub read_entries: Option<(u64, u64)>,
     /// The entry at which another thread must make a snapshot.
     pub make_snapshot: Option<u64>,
+    /// A snapshot of this node's own to store.
     pub compacted: Option<Compacted>,
     /// The peers whose connections must be closed, each with the reason.
     pub disconnect: Vec<(u64, &'static str)>,

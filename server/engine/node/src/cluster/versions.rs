@@ -1,5 +1,8 @@
-//! Decides which version of the lock table's rules a term uses. The version never falls, because every
-//! later leader has the NOOP that raised it in its log or in its snapshot.
+//! Decides which version of the lock table's rules a term uses. The version never falls, because
+//! every later leader has the NOOP that raised it in its log or in its snapshot.
+//!
+//! The version can rise only when a term begins, and only if the new leader sees that every member
+//! supports it. After a rolling upgrade, the leader therefore transfers its leadership.
 
 use std::cell::Cell;
 
@@ -11,15 +14,17 @@ use crate::raft::core::Raft;
 use crate::raft::messages::{Entry, FOUND, NOOP};
 use crate::SECOND;
 
-/// How long the leader must see every member upgraded before it makes way for a new term.
+/// How long the leader must see every member upgraded before it transfers its leadership. The next
+/// leader needs this time to connect to the node that was upgraded last.
 const SETTLE_NS: u64 = SECOND;
-/// The pause after a transfer that has failed.
-const AGAIN_NS: u64 = 10 * SECOND;
+/// The pause after a transfer that has failed, because each attempt delays the clients.
+const RETRY_NS: u64 = 10 * SECOND;
 
 #[derive(Default)]
 pub struct Versions {
     /// The log's last term when it was last looked at, and the version that it had then.
     known: Cell<Option<(u64, u8)>>,
+    /// When to try the next transfer, or None if a new term wouldn't raise the version.
     transfer_at_ns: Option<u64>,
 }
 
@@ -39,8 +44,9 @@ impl Versions {
     pub fn of_log(&self, raft: &Raft, replica: &Replica) -> u8 {
         // Only the first entry of a term has a version, so two logs that end in one term agree.
         let term = raft.log.last_term();
-        if let Some((_, version)) = self.known.get().filter(|known| known.0 == term) {
-            return version;
+        match self.known.get() {
+            Some((known_term, version)) if known_term == term => return version,
+            _ => {}
         }
         let versions = raft
             .log
@@ -66,13 +72,19 @@ impl Versions {
         term_version: u8,
         now: u64,
     ) {
-        self.transfer_at_ns = match self.transfer_at_ns {
-            _ if members.table_version(raft) <= term_version => None,
-            None => Some(now + SETTLE_NS),
-            Some(at_ns) if now >= at_ns && raft.transfer(now, None).is_some() => {
-                Some(now + AGAIN_NS)
-            }
-            unchanged => unchanged,
+        if members.table_version(raft) <= term_version {
+            self.transfer_at_ns = None;
+            return;
+        }
+        let Some(at_ns) = self.transfer_at_ns else {
+            self.transfer_at_ns = Some(now + SETTLE_NS);
+            return;
         };
+        if now >= at_ns {
+            let has_started = raft.transfer(now, None).is_some();
+            if has_started {
+                self.transfer_at_ns = Some(now + RETRY_NS);
+            }
+        }
     }
 }

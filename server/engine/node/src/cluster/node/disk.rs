@@ -1,4 +1,5 @@
-//! How a node reacts to its disk: to finished reads and writes, to damage, and to a lack of room.
+//! How a node reacts to its disk: to finished reads and writes, to damage, and to a lack of free
+//! space.
 
 use std::mem::take;
 
@@ -31,7 +32,8 @@ impl<S> ClusterNode<S> {
         }
     }
 
-    /// Handle the result of `NodeIo::make_snapshot`, which is None if it has failed. Return whether it was wanted.
+    /// Handle the result of `NodeIo::make_snapshot`, which is None if it has failed. Return whether
+    /// it was wanted.
     pub fn snapshot_made(&mut self, index: u64, result: Option<(Vec<u8>, Checksum)>) -> bool {
         self.snapshots.made(&mut self.raft, index, result)
     }
@@ -41,7 +43,8 @@ impl<S> ClusterNode<S> {
         self.snapshots.written(snapshot, is_stored, now);
     }
 
-    /// Record that applied entries can't be read for a peer, which then gets a snapshot from memory instead.
+    /// Record that applied entries can't be read for a peer, which then gets a snapshot from memory
+    /// instead.
     pub fn log_unreadable(&mut self, index: u64, problem: &str) {
         if self
             .snapshots
@@ -78,9 +81,10 @@ impl<S> ClusterNode<S> {
         self.snapshots.is_requested = true;
     }
 
-    /// Record whether the log has no room for more entries, and the cause.
+    /// Record whether the driver is unable to write more entries, and the cause. Even if it is able
+    /// to, the node counts as full while its log is at its limit.
     pub fn disk_full(&mut self, is_full: bool, cause: &str, now: u64) {
-        self.has_shortage = is_full;
+        self.has_disk_shortage = is_full;
         let (is_full, cause) = if !is_full && self.eighths >= log_room::FULL {
             (true, LOG_FULL)
         } else {
@@ -92,7 +96,7 @@ impl<S> ClusterNode<S> {
             self.disconnect.extend(
                 take(&mut self.refused_while_full)
                     .into_iter()
-                    .map(|it| (it, SNAPSHOT_REJECTED)),
+                    .map(|peer| (peer, SNAPSHOT_REJECTED)),
             );
         }
         self.serving.set_full(is_full, cause, Vec::new());
@@ -100,7 +104,7 @@ impl<S> ClusterNode<S> {
 
     /// Refuse all requests of a single server, including those that will never be synced.
     pub fn log_gone(&mut self, now: u64) {
-        self.has_shortage = true;
+        self.has_disk_shortage = true;
         self.snapshots.log_is_bad();
         self.raft.disk_full(true, now);
         self.serving
@@ -108,7 +112,7 @@ impl<S> ClusterNode<S> {
     }
 
     pub fn log_room(&self) -> &LogRoom {
-        &self.snapshots.room
+        &self.snapshots.log_usage
     }
 
     /// The disk space that the next snapshot may need, or None if it would free nothing.
@@ -117,21 +121,26 @@ impl<S> ClusterNode<S> {
     }
 
     /// Treat a log that has reached its limit like a full disk.
-    pub(super) fn see_room(&mut self, now: u64) {
-        let before = std::mem::replace(&mut self.eighths, self.snapshots.room.eighths());
+    pub(super) fn check_log_usage(&mut self, now: u64) {
+        let before = self.eighths;
+        self.eighths = self.snapshots.log_usage.eighths();
         if before < log_room::NEARLY_FULL && self.eighths >= log_room::NEARLY_FULL {
             self.event(Level::Warning, "log_limit", LOG_NEARLY_FULL, Vec::new());
         }
-        if (before >= log_room::FULL) != (self.eighths >= log_room::FULL) && !self.has_shortage {
-            if before < log_room::FULL {
+        let was_full = before >= log_room::FULL;
+        let is_full = self.eighths >= log_room::FULL;
+        if was_full != is_full && !self.has_disk_shortage {
+            if is_full {
                 self.event(Level::Warning, "log_limit", LOG_FULL, Vec::new());
             }
+            // The disk itself has free space. `disk_full` takes the log's limit into account.
             self.disk_full(false, DISK_FULL, now);
         }
     }
 
-    /// Return whether a leader proposes no requests, and a follower acknowledges nothing.
-    pub(super) fn is_paused(&self) -> bool {
-        self.raft.now_ns < self.snapshots.room.until_ns
+    /// Return whether the log's growth is being delayed. A leader then proposes no requests, and a
+    /// follower acknowledges no entries.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.raft.now_ns < self.snapshots.log_usage.throttled_until_ns
     }
 }

@@ -1,4 +1,5 @@
-//! A node's turn, in which it proposes entries, applies those that are committed, and decides when to wake.
+//! A node's turn, in which it proposes entries, applies those that are committed, and decides when
+//! to wake.
 
 use std::mem::take;
 
@@ -14,22 +15,25 @@ use crate::raft::messages::{Entry, NOOP};
 use crate::storage::directory::rejoin;
 use crate::storage::stop_files::StopFile;
 
+/// Scales the Unix time to a token floor. A cluster grants fewer tokens than this in a millisecond,
+/// so a later cluster's tokens are higher unless the clock is set back.
 const TOKENS_PER_MS: u64 = 1 << 20;
 const UPGRADE_PENDING: &str =
     "the table version can't rise until every node is upgraded and connected";
-const RISEN: &str =
+const VERSION_RISEN: &str =
     "the table version has risen; older releases can't join or open this data any more";
 const TOO_OLD: &str = "the table version has risen, and this peer doesn't support it";
 
 impl<S> ClusterNode<S> {
     /// Handle the turn's input and timers, and return what to save and send. `apply` must follow.
     pub fn end_turn(&mut self, now: u64) -> NodeEffects {
-        // This waits for the next turn, so that whoever follows the log can still read what was applied.
+        // This waits for the next turn, so that whoever follows the log can still read what was
+        // applied.
         self.raft
             .evict(self.replica().index, self.settings.policy.cached_bytes);
         self.raft
             .set_leaving(self.serving.is_draining && !self.settings.is_durable_alone);
-        self.see_room(now);
+        self.check_log_usage(now);
         self.raft.tick(now);
         self.serving.run_timers(now);
         self.update_leader(now);
@@ -38,14 +42,15 @@ impl<S> ClusterNode<S> {
         } else {
             0
         };
-        if std::mem::replace(&mut self.leading_term, term) != term {
+        if self.leading_term != term {
+            self.leading_term = term;
             self.proposals = Proposals::default();
             if term > 0 {
                 self.begin_term(now.max(self.raft.now_ns));
             }
         }
         let mut outgoing = self.members.founding_messages(&mut self.raft, now);
-        self.see_founding();
+        self.finish_founding();
         if term > 0 {
             self.propose(now);
             if self.serving.mode.term_version < self.settings.table_version {
@@ -57,20 +62,20 @@ impl<S> ClusterNode<S> {
                 );
             }
         }
-        self.serving.mode.is_handing_over = self.raft.transfer_target().is_some();
+        self.serving.mode.is_transferring = self.raft.transfer_target().is_some();
         let effects = self.raft.take(now);
         self.backlog.add(effects.committed);
-        let is_paused = self.is_paused();
+        let is_throttled = self.is_throttled();
         if let Some(save) = effects
             .save
             .as_ref()
             .filter(|save| !save.entries.is_empty())
         {
-            self.snapshots.room.saved(&save.entries, now);
+            self.snapshots.log_usage.saved(&save.entries, now);
         }
         outgoing.extend(
             self.backlog
-                .sendable(effects.now, is_paused)
+                .sendable(effects.now, is_throttled)
                 .into_iter()
                 .map(Outgoing::Raft),
         );
@@ -78,7 +83,7 @@ impl<S> ClusterNode<S> {
             save: effects.save,
             install: self.file_to_install.take(),
             now: outgoing,
-            after_sync: self.backlog.sendable(effects.after_sync, is_paused),
+            after_sync: self.backlog.sendable(effects.after_sync, is_throttled),
             after: effects.after,
             disconnect: self.take_disconnects(),
             met_cluster: self.members.id_to_store.take(),
@@ -97,10 +102,12 @@ impl<S> ClusterNode<S> {
         );
     }
 
+    /// Return the peers to disconnect, including those that are too old to read this node's log.
     fn take_disconnects(&mut self) -> Vec<(u64, &'static str)> {
         // The table version changes only together with the term of the log's last entry.
         let last_term = self.raft.log.last_term();
-        if std::mem::replace(&mut self.peers_checked_in, last_term) != last_term {
+        if self.peers_checked_term != last_term {
+            self.peers_checked_term = last_term;
             let (version, _) = self.table_versions();
             let old_peers = self
                 .members
@@ -113,7 +120,8 @@ impl<S> ClusterNode<S> {
         take(&mut self.disconnect).into_iter().collect()
     }
 
-    /// Apply committed entries, whose replies go to `serving`. Return when the next turn is due, or `NEVER`.
+    /// Apply committed entries, whose replies go to `serving`. Return when the next turn is due, or
+    /// `NEVER`.
     pub fn apply(&mut self, now: u64) -> (u64, NodeEffects) {
         self.apply_backlog(now);
         let replica = self.serving.replica();
@@ -147,9 +155,12 @@ impl<S> ClusterNode<S> {
         }
     }
 
+    /// Return when the log or a snapshot next needs a turn, or `NEVER`.
     fn wake_at(&self, now: u64) -> u64 {
-        let (raft, queue) = (&self.raft, &self.serving.mode.queue);
-        let has_to_propose = !self.is_paused() && self.proposals.is_due(raft, &self.callers, queue);
+        let raft = &self.raft;
+        let queue = &self.serving.mode.queue;
+        let has_to_propose =
+            !self.is_throttled() && self.proposals.is_due(raft, &self.callers, queue);
         if has_to_propose
             || self.snapshots.is_copying()
             || (self.backlog.is_ready() && self.may_apply())
@@ -163,12 +174,12 @@ impl<S> ClusterNode<S> {
             NEVER
         };
         let raft_ns = raft.wake_ns().unwrap_or(NEVER);
-        let pause_ns = if self.is_paused() {
-            self.snapshots.room.until_ns
+        let pause_ns = if self.is_throttled() {
+            self.snapshots.log_usage.throttled_until_ns
         } else {
             NEVER
         };
-        let retry_ns = if self.snapshots.is_under_way() {
+        let retry_ns = if self.snapshots.is_in_progress() {
             NEVER
         } else {
             self.snapshots.retry_ns
@@ -183,6 +194,7 @@ impl<S> ClusterNode<S> {
 
     // The log
 
+    /// Propose the `NOOP` with which a new leader begins, and admit the waiting learners.
     fn begin_term(&mut self, now: u64) {
         let version = self
             .versions
@@ -198,14 +210,12 @@ impl<S> ClusterNode<S> {
             self.event(
                 Level::Info,
                 "table_version",
-                RISEN,
+                VERSION_RISEN,
                 vec![("version", Value::plain(version))],
             );
         }
-        (
-            self.serving.mode.leading_term,
-            self.serving.mode.term_version,
-        ) = (self.leading_term, version);
+        self.serving.mode.leading_term = self.leading_term;
+        self.serving.mode.term_version = version;
         let noop = Noop {
             table_version: version,
             failover_grace_ms: self.settings.failover_grace_ms,
@@ -218,7 +228,7 @@ impl<S> ClusterNode<S> {
 
     /// Propose the queued requests, and an empty entry if one is due.
     fn propose(&mut self, now: u64) {
-        if !self.is_paused() {
+        if !self.is_throttled() {
             let (queue, table) = self.serving.queue_and_table();
             self.proposals
                 .propose(&mut self.raft, &self.callers, queue, table, now);
@@ -228,8 +238,10 @@ impl<S> ClusterNode<S> {
         }
     }
 
+    /// Return when to propose an empty entry, or `NEVER`.
     fn tick_at(&self, now: u64) -> u64 {
-        // Every entry advances the table's clock. On a slow disk, empty ones would take every free place.
+        // Every entry advances the table's clock. On a slow disk, empty ones would fill Raft's
+        // window of unsynced entries, and keep requests out.
         if self.leading_term == 0 || !self.backlog.is_empty() || self.serving.mode.queue.size > 0 {
             return NEVER;
         }
@@ -258,12 +270,21 @@ impl<S> ClusterNode<S> {
         }
     }
 
+    /// A leader answers clients as it applies entries, so it needs the leader lease. Raft checks
+    /// that when it hands entries out, but they may stay in the backlog for several turns.
+    ///
+    /// Any other node answers nobody. That includes a leader that has just stepped down, because
+    /// `end_turn` has already dropped its proposals and closed the connections that it served.
     fn may_apply(&self) -> bool {
-        // The leader replies to clients as it applies entries, so it must be sure that it still leads.
         !self.raft.is_leader() || self.raft.is_confirmed()
     }
 
+    /// Apply the next committed entry, and deliver its replies if it is one of `proposals`.
     fn apply_entry(&mut self, entry: &Entry, now: u64) -> Result<(), String> {
+        debug_assert!(
+            entry.index <= self.raft.commit,
+            "only committed entries are applied"
+        );
         self.snapshots.count(entry);
         if self.readiness.has_been_current || entry.term == self.leading_term {
             self.serving.mode.begin_counting();
@@ -271,8 +292,17 @@ impl<S> ClusterNode<S> {
         let Some(proposed) = self.proposals.take(&self.raft, entry.index) else {
             return self.serving.replay(entry);
         };
+        debug_assert!(
+            entry.term == self.leading_term,
+            "replies are delivered only in the term of their proposal"
+        );
+        debug_assert!(
+            self.raft.is_confirmed(),
+            "replies are delivered only under the leader lease"
+        );
         self.serving.apply(entry, &proposed.runs, now)?;
-        let (serving, now_ns) = (&self.serving, self.raft.now_ns);
+        let serving = &self.serving;
+        let now_ns = self.raft.now_ns;
         let answered = &serving.mode.answered;
         if !answered.is_empty() {
             let requests: usize = proposed.runs.iter().map(|run| run.requests).sum();
