@@ -1,4 +1,6 @@
-//! The frames that the lock table doesn't handle: the handshake, and errors that end a connection.
+//! The client protocol's frames that the lock table doesn't handle: errors that end a connection,
+//! and the handshake. That is the server's *greeting*, the client's *hello* and the server's
+//! *welcome*. The last two each prove the secret with a MAC.
 
 use ring::hmac;
 use ticketing_table::constants_gen::*;
@@ -24,6 +26,7 @@ const TAIL_AT: usize = 16;
 pub struct Refusal {
     pub code: u8,
     pub text: String,
+    /// The request that caused the error, or 0.
     pub request_id: u64,
 }
 
@@ -42,7 +45,7 @@ impl Refusal {
         frame
     }
 
-    /// Read an error frame that the lock table wrote.
+    /// Read an error frame that the lock table wrote: a request id of 8 bytes, a code and a text.
     pub fn of_frame(frame: &[u8]) -> Self {
         let body = &frame[HEADER_BYTES..];
         Refusal {
@@ -55,8 +58,11 @@ impl Refusal {
 
 /// What a server says about itself and its cluster in a handshake.
 pub struct Authority {
+    /// One of the protocol's `MODE_` constants.
     pub mode: u8,
+    /// The node's position in `--cluster`, or `SLOT_STANDALONE`.
     pub slot: u8,
+    /// One of the protocol's `ROLE_` constants.
     pub role: u8,
     pub fingerprint: [u8; FINGERPRINT_BYTES],
     /// The leader's address, or nothing if it is unknown.
@@ -174,10 +180,13 @@ impl<'a> Hello<'a> {
         let fits = |secret: &Secret| {
             hmac::verify(&key(secret), &covered, &self.0[MAC_AT..LABEL_AT]).is_ok()
         };
-        secrets.iter().fold(
-            None,
-            |found, secret| if fits(secret) { Some(secret) } else { found },
-        )
+        let mut found = None;
+        for secret in secrets {
+            if fits(secret) {
+                found = Some(secret);
+            }
+        }
+        found
     }
 
     pub fn welcome(
@@ -290,7 +299,8 @@ fn explain_keys(count: u8, mut rest: &[u8]) -> String {
                 place - 1
             );
         }
-        (before, rest) = (key, after);
+        before = key;
+        rest = after;
     }
     format!("keys: {} more bytes after the last key", rest.len())
 }

@@ -1,4 +1,4 @@
-//! Rate-limited log lines, as text or JSON, in the format of `ticketing_server/driver/logger.py`.
+//! Formats log lines as text or JSON, limits their rate, and escapes what clients have supplied.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -9,8 +9,10 @@ use std::time::SystemTime;
 use crate::json::{Json, Object, Raw};
 use crate::SECOND;
 
+/// Each event may log this many lines at once, and then one per `NS_PER_LINE`.
 const BURST_LINES: u64 = 20;
 const NS_PER_LINE: u64 = SECOND / 2;
+/// A value that is longer after escaping is cut, and ends in `...`.
 const VALUE_CHARS_MAX: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -28,7 +30,8 @@ impl Level {
         ["debug", "info", "warning", "error"][self as usize]
     }
 
-    /// Put this level's priority before each line. systemd's journal reads it, and removes it from the text.
+    /// Put this level's priority before each line. systemd's journal reads it, and removes it from
+    /// the text.
     pub fn for_journal(self, text: &str) -> String {
         let priority = ["<7>", "<6>", "<4>", "<3>"][self as usize];
         text.split_inclusive('\n')
@@ -107,7 +110,8 @@ pub type Fields = Vec<(&'static str, Value)>;
 pub struct Bucket(u64);
 
 impl Bucket {
-    /// Take a token if there is one. The bucket holds `burst` tokens, and gains one per `interval_ns`.
+    /// Take a token if there is one. The bucket holds `burst` tokens, and gains one per
+    /// `interval_ns`.
     pub fn take(&mut self, burst: u64, interval_ns: u64, now: u64) -> bool {
         let full_at = self.0.max(now) + interval_ns;
         let has_token = full_at <= now + burst * interval_ns;
@@ -124,6 +128,7 @@ pub struct Logger {
     write: Rc<dyn Fn(String)>,
     clock: fn() -> SystemTime,
     is_json: bool,
+    /// The lowest level that is logged.
     level: Level,
     /// Whether the lines go to systemd's journal.
     pub is_journal: bool,
@@ -185,19 +190,21 @@ impl Logger {
             *suppressed += 1;
             return None;
         }
-        Some(Vec::from_iter((*suppressed > 0).then(|| {
-            ("suppressed", Value::plain(std::mem::take(suppressed)))
-        })))
+        let mut fields = Fields::new();
+        if *suppressed > 0 {
+            fields.push(("suppressed", Value::plain(*suppressed)));
+            *suppressed = 0;
+        }
+        Some(fields)
     }
 
+    /// Log an event without a rate limit, if its level is high enough.
     pub fn always(&self, level: Level, event: &str, text: &str, fields: Fields) {
         if level < self.level {
             return;
         }
-        let (time, name) = (
-            humantime::format_rfc3339_millis((self.clock)()),
-            level.name(),
-        );
+        let time = humantime::format_rfc3339_millis((self.clock)());
+        let name = level.name();
         let show = if self.is_json { json_word } else { defused };
         let text = text
             .split_whitespace()
@@ -232,6 +239,7 @@ impl Logger {
         });
     }
 
+    /// Write text as it is, whatever the level and the format.
     pub fn raw(&self, text: String) {
         (self.write)(text);
     }
@@ -240,7 +248,8 @@ impl Logger {
 /// Return text in which invalid bytes and the chosen characters are written as `\xNN`. `is_escaped`
 /// gets each character's offset too.
 fn escaped(data: &[u8], is_escaped: impl Fn(usize, char) -> bool) -> String {
-    let (mut shown, mut at) = (String::new(), 0);
+    let mut shown = String::new();
+    let mut at = 0;
     let hex = |shown: &mut String, bytes: &[u8]| {
         bytes
             .iter()
@@ -293,7 +302,8 @@ pub fn defused(data: &[u8]) -> String {
     escaped(data, |_, letter| is_hidden(letter))
 }
 
-/// Return bytes as printable ASCII without spaces, quotes or backslashes. All others are written as `\xNN`.
+/// Return bytes as printable ASCII without spaces, quotes or backslashes. All others are written as
+/// `\xNN`.
 pub fn json_word(data: &[u8]) -> String {
     escaped(data, |_, letter| {
         !letter.is_ascii_graphic() || "\"\\".contains(letter)

@@ -110,7 +110,7 @@ class BaseDispatcher(Inspectable):
 
         Their frames need no translation in either direction.
         """
-        self._fresh: list[Connection] = []
+        self._ungreeted: list[Connection] = []
         self._early_outputs: list[Output] = []
         """Encoded output that goes out before the replies of this turn."""
         self._timers: Deadlines[int, Connection] = Deadlines(due_ns)
@@ -154,7 +154,7 @@ class BaseDispatcher(Inspectable):
         opened = Connection(connection, peer, session, now_ns)
         self.connections[connection] = opened
         self.handshaking.add(opened)
-        self._fresh.append(opened)
+        self._ungreeted.append(opened)
         if self.draining:
             self._close(opened, Closing(c.ERROR_NOT_SERVING, "draining"))
         else:
@@ -177,7 +177,8 @@ class BaseDispatcher(Inspectable):
         self.received_bytes += len(data)
         link = fed.link
         if link is None:
-            link, data = self._handshake(fed, data, now_ns), b""
+            link = self._handshake(fed, data, now_ns)
+            data = b""
             if link is None:
                 return
         fed.heard_ns = now_ns
@@ -209,7 +210,8 @@ class BaseDispatcher(Inspectable):
         """See `Dispatcher.pause`."""
         paused = self.connections.get(connection)
         if paused is not None and paused.is_established:
-            paused.state, paused.heard_ns = PAUSED, now_ns
+            paused.state = PAUSED
+            paused.heard_ns = now_ns
             self._set_timer(paused, now_ns + _SLOW_READER_NS)
 
     def resume(self, connection: int, now_ns: int) -> None:
@@ -311,7 +313,8 @@ class BaseDispatcher(Inspectable):
 
     def _refuse(self, connection: Connection, closing: Closing, now_ns: int) -> None:
         if closing.delay_ms:
-            connection.state, connection.denial = DENIED, closing
+            connection.state = DENIED
+            connection.denial = closing
             self._set_timer(connection, now_ns + closing.delay_ms * MS)
         else:
             self._close(connection, closing)
@@ -351,7 +354,8 @@ class BaseDispatcher(Inspectable):
 
         Any unsent output is kept.
         """
-        connection.state, connection.close_reason = ENDING, reason
+        connection.state = ENDING
+        connection.close_reason = reason
         self._stop_timer(connection)
         self.closed[reason] += 1
         link = connection.link
@@ -373,13 +377,16 @@ class BaseDispatcher(Inspectable):
         """Return the greetings, the buffered output, `replies`, and the connections to close."""
         outputs: list[Output] = []
         sent = 0
-        if self._fresh or self._early_outputs:
-            outputs += [Output(fresh.number, fresh.session.greeting) for fresh in self._fresh]
+        if self._ungreeted or self._early_outputs:
+            outputs += [
+                Output(opened.number, opened.session.greeting) for opened in self._ungreeted
+            ]
             outputs += self._early_outputs
             sent = sum(len(output.data) for output in outputs)
-            self._fresh.clear()
+            self._ungreeted.clear()
             self._early_outputs.clear()
-        direct, speaking = self._direct, self._speaking
+        direct = self._direct
+        speaking = self._speaking
         for number, reply in replies:
             if number in direct and number not in speaking:
                 sent += len(reply)

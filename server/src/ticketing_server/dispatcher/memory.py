@@ -66,7 +66,7 @@ class MemoryDispatcher(BaseDispatcher):
         fed.heard_ns = now_ns
         unusual = self._inbox.feed(connection, data)
         if unusual is not None:
-            self._feed_unusual(fed, *unusual)
+            self._handle_pings_and_errors(fed, *unusual)
 
     def configure(self, limits: Limits, secrets: Sequence[NamedSecret], now_ns: int) -> None:
         """See `Dispatcher.configure`."""
@@ -109,7 +109,7 @@ class MemoryDispatcher(BaseDispatcher):
             # From the end of the handshake, the inbox parses the frames.
             self._direct[link.number] = connection
             if unusual := self._inbox.feed(link.number, session.rest):
-                self._feed_unusual(connection, *unusual)
+                self._handle_pings_and_errors(connection, *unusual)
             session.rest = b""
             return
         _, commands, closing = session.take(data, connection.out)
@@ -120,7 +120,7 @@ class MemoryDispatcher(BaseDispatcher):
         if closing is not None:
             self._close(connection, closing)
 
-    def _feed_unusual(self, fed: Connection, pongs: bytes, invalid: bytes) -> None:
+    def _handle_pings_and_errors(self, fed: Connection, pongs: bytes, invalid: bytes) -> None:
         """Answer pings, and close the connection if a frame is invalid."""
         if pongs:
             fed.out.append(pongs)

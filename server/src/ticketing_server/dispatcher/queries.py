@@ -235,7 +235,8 @@ def _keys_shared_by(table: Table, keys: list[bytes], clients: set[bytes]) -> Ite
             looks += len(tickets)
             if looks >= INFOS_PER_STEP:
                 yield found
-                found, looks = [], 0
+                found = []
+                looks = 0
             if any(ticket.client in clients for ticket in tickets):
                 found.append(key)
                 break

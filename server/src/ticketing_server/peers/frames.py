@@ -57,7 +57,9 @@ _APPEND_REPLY = formats.APPEND_REPLY_HEAD
 _HEARTBEAT = formats.HEARTBEAT_HEAD
 _HEARTBEAT_REPLY = formats.HEARTBEAT_REPLY_HEAD
 _RECEIVED = formats.PROGRESS_HEAD
-_PROGRESS = {it.size: it for it in (struct.Struct(_RECEIVED.format + end) for end in ("?", "?H"))}
+_PROGRESS = {
+    layout.size: layout for layout in (struct.Struct(_RECEIVED.format + end) for end in ("?", "?H"))
+}
 """The longer forms of a reply's progress, by size."""
 _VOTE_REQUEST = formats.VOTE_REQUEST_HEAD
 _VOTE_REPLY = formats.VOTE_REPLY_HEAD
@@ -123,7 +125,8 @@ class FrameReader:
                 return
             data = bytes(rest)
             rest.clear()
-        at, size = 0, len(data)
+        at = 0
+        size = len(data)
         while size - at >= _LENGTH_AND_CRC.size and (end := self._end(data, at)) <= size:
             checked = data[at + _LENGTH_AND_CRC.size : end]
             if crc32(checked) != _LENGTH_AND_CRC.unpack_from(data, at)[1]:
@@ -186,47 +189,60 @@ def _append(message: Append) -> bytes:
     return frame(APPEND, *parts)
 
 
-def _append_reply(m: AppendReply) -> bytes:
+def _append_reply(message: AppendReply) -> bytes:
     return frame(
         APPEND_REPLY,
-        _APPEND_REPLY.pack(m.term, m.accepted, m.index, m.hint_index, m.hint_term, m.round),
+        _APPEND_REPLY.pack(
+            message.term,
+            message.accepted,
+            message.index,
+            message.hint_index,
+            message.hint_term,
+            message.round,
+        ),
     )
 
 
-def _heartbeat(m: Heartbeat) -> bytes:
-    return frame(HEARTBEAT, _HEARTBEAT.pack(m.term, m.commit, m.round))
+def _heartbeat(message: Heartbeat) -> bytes:
+    return frame(HEARTBEAT, _HEARTBEAT.pack(message.term, message.commit, message.round))
 
 
-def _heartbeat_reply(m: HeartbeatReply) -> bytes:
+def _heartbeat_reply(message: HeartbeatReply) -> bytes:
     progress = b""
-    if m.received is not None:
-        progress = _RECEIVED.pack(m.received, m.has_given_way)
-        if m.extra_ms or m.is_receiving:
-            progress += bytes([m.is_receiving]) + (m.extra_ms.to_bytes(2) if m.extra_ms else b"")
-    return frame(HEARTBEAT_REPLY, _HEARTBEAT_REPLY.pack(m.term, m.round), progress)
+    if message.received is not None:
+        progress = _RECEIVED.pack(message.received, message.has_given_way)
+        if message.extra_ms or message.is_receiving:
+            progress += bytes([message.is_receiving])
+        if message.extra_ms:
+            progress += message.extra_ms.to_bytes(2)
+    return frame(HEARTBEAT_REPLY, _HEARTBEAT_REPLY.pack(message.term, message.round), progress)
 
 
-def _vote_request(m: VoteRequest) -> bytes:
+def _vote_request(message: VoteRequest) -> bytes:
     return frame(
         VOTE_REQUEST,
-        _VOTE_REQUEST.pack(m.term, m.pre, m.last_index, m.last_term, m.transfer),
+        _VOTE_REQUEST.pack(
+            message.term, message.pre, message.last_index, message.last_term, message.transfer
+        ),
     )
 
 
-def _vote_reply(m: VoteReply) -> bytes:
-    return frame(VOTE_REPLY, _VOTE_REPLY.pack(m.term, m.campaign, m.pre, m.granted))
+def _vote_reply(message: VoteReply) -> bytes:
+    return frame(
+        VOTE_REPLY, _VOTE_REPLY.pack(message.term, message.campaign, message.pre, message.granted)
+    )
 
 
-def _timeout_now(m: TimeoutNow) -> bytes:
-    return frame(TIMEOUT_NOW, _TIMEOUT_NOW.pack(m.term))
+def _timeout_now(message: TimeoutNow) -> bytes:
+    return frame(TIMEOUT_NOW, _TIMEOUT_NOW.pack(message.term))
 
 
-def _reverted(m: Reverted) -> bytes:
-    return frame(PING, _REVERTED.pack(m.term))
+def _reverted(message: Reverted) -> bytes:
+    return frame(PING, _REVERTED.pack(message.term))
 
 
-def _found(m: Found) -> bytes:
-    entry = m.entry
+def _found(message: Found) -> bytes:
+    entry = message.entry
     head = _FOUND_ENTRY.pack(entry.index, entry.term, entry.kind, entry.stamp)
     return frame(FOUND, head, entry.payload)
 
@@ -285,7 +301,8 @@ def _decode_heartbeat(body: bytes, sender: int, to: int) -> Heartbeat:
 
 
 def _decode_heartbeat_reply(body: bytes, sender: int, to: int) -> HeartbeatReply:
-    fields, progress = _HEARTBEAT_REPLY.unpack_from(body), body[_HEARTBEAT_REPLY.size :]
+    fields = _HEARTBEAT_REPLY.unpack_from(body)
+    progress = body[_HEARTBEAT_REPLY.size :]
     if progress:
         fields += _PROGRESS.get(len(progress), _RECEIVED).unpack(progress)
     return HeartbeatReply(sender, to, *fields)

@@ -1,6 +1,7 @@
 """The handshake between two nodes, without I/O.
 
-spec/FORMATS.md describes its frames and macs.
+spec/FORMATS.md describes its frames and macs. Once both nodes have proved that they know the
+secret, each sends its *card*: the fields of `Hello` that say who it is.
 
 If the nodes can't be in the same cluster, the connection is rejected, and both sides log the
 reason. The dialed node checks first, so the dialer never treats a connection as established if the
@@ -103,7 +104,7 @@ class Hello(NamedTuple):
         if is_alone is None:
             return card
         end = (is_alone, self.serves_version_3, self.protection)
-        return card + bytes(it or 0 for it in takewhile(lambda it: it is not None, end))
+        return card + bytes(field or 0 for field in takewhile(lambda field: field is not None, end))
 
     def peer_hello(self) -> PeerHello:
         """Return the part that the receiving node needs."""
@@ -310,7 +311,8 @@ class Handshake:
         own = self.own or self._make_hello(opening.channel, opening.pair)
         if (opening.channel, opening.pair) != (own.channel, own.pair):
             raise PeerRefused("no_peer", "the peer's answer belongs to another connection")
-        self.own, self._opening = own, opening
+        self.own = own
+        self._opening = opening
         hellos = (own.opening(), body) if self._dialed is not None else (body, own.opening())
         self._transcript = b"".join(frame(HELLO, hello) for hello in hellos)
         if self._dialed is None:
@@ -331,7 +333,8 @@ class Handshake:
         if not matching:
             raise _refused("wrong_secret", SECRETS_DIFFER)
         if not self._is_proven:
-            self._is_proven, self._secrets = True, (matching[0],)
+            self._is_proven = True
+            self._secrets = (matching[0],)
             return self._prove(own.card() if is_dialer else b"")
         answer = b"" if is_dialer else self._prove(own.card())
         self.peer = decode_card(opening, card)

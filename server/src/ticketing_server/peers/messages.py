@@ -10,7 +10,7 @@ from ticketing_server.raft.succession import NO_SUCCESSION, Succession
 
 
 class CardExtras(NamedTuple):
-    """The part of a node's card that older releases neither send nor read."""
+    """The part of a node's card (see `handshake`) that older releases neither send nor read."""
 
     restart_grace_ms: int = 0
     """The pause with which the node wants a new cluster to begin."""
@@ -51,9 +51,10 @@ def readable_reply(
 ) -> HeartbeatReply:
     """Return a heartbeat reply without the fields that the receiver's release can't read."""
     if reply.extra_ms and protection is None:
+        # Such a leader isn't told of the timeout extension, which only makes its lease shorter.
         reply = replace(reply, extra_ms=0)
     if extras is None or (reply.is_receiving and extras.is_alone is None):
-        # A reply that says nothing about progress keeps such a leader from giving way.
+        # A reply that says nothing about progress keeps such a leader from stepping down.
         return replace(reply, received=None)
     return reply
 

@@ -11,19 +11,20 @@ from ticketing_server.protocol import constants_gen as c
 _ADDRESS = re.compile(rb"[!-~]+")
 
 
-def relayed_client(said: Hello, connected: Hello | None, protection: int) -> str | None:
+def relayed_client(presented: Hello, connected: Hello | None, protection: int) -> str | None:
     """Return the address of the client that a peer wants to relay, or None to refuse the relay.
 
     `connected` is the card of the process that is connected in the peer's slot, and `protection`
     is the value in this node's own card.
     """
-    is_known = connected is not None and (connected.node_id, connected.run) == (
-        said.node_id,
-        said.run,
+    is_known = (
+        connected is not None
+        and connected.node_id == presented.node_id
+        and connected.run == presented.run
     )
-    fits = protection > 0 and said.protection == protection
-    is_address = _ADDRESS.fullmatch(said.client_address)
-    return said.client_address.decode() if is_known and fits and is_address else None
+    fits = protection > 0 and presented.protection == protection
+    is_address = _ADDRESS.fullmatch(presented.client_address)
+    return presented.client_address.decode() if is_known and fits and is_address else None
 
 
 class RelayOpening:

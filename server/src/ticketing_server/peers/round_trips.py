@@ -63,5 +63,5 @@ def of_majority(round_trips_ns: Iterable[int], slots: int) -> int:
 
 
 def lately_to_majority(peers: Iterable[RoundTrip], slots: int) -> int:
-    """Return the round trip from which a node takes its extra."""
+    """Return the round trip from which a node derives its timeout extension (`extra_ms`)."""
     return of_majority((ns for peer in peers if (ns := peer.lately_ns) is not None), slots)

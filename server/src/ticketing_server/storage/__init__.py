@@ -2,7 +2,8 @@
 
 `store.Store` manages the whole directory. `wal` reads a log, `records` encodes its records,
 `identity` stores the node id, and `directory` is the file system interface. spec/FORMATS.md
-describes the files.
+describes the files. server/engine/node/src/storage/mod.rs explains, for both servers, what the disk
+must do, what a crash at each step leaves, and which damage passes for a torn write.
 
 Guarantees
 ==========
@@ -13,6 +14,7 @@ Guarantees
 - If the log is damaged before its last group, the store refuses to open. Damage in the last group
   can be caused by an interrupted write. In this case, the log is truncated at the first damaged
   record, and the removed bytes are kept in a file. Opening a store writes a new group, so the
-  existing data is no longer in the last group, and any later damage to it is always detected.
+  existing data is no longer in the last group, and later damage to it is detected as long as a
+  valid header follows.
 - No data is used before it is synced. Opening a store therefore syncs the data it reads.
 """

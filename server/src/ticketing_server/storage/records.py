@@ -190,17 +190,17 @@ class Encoder:
 
     def mark(self, kind: int, mark: Mark) -> None:
         """Add a record that identifies the current snapshot. `kind` is `MARK` or `INSTALL`."""
-        held = mark.snapshot
-        configuration = held.configuration
+        snapshot = mark.snapshot
+        configuration = snapshot.configuration
         rest = b"".join(
             (configuration.cluster_id, *(_MEMBER.pack(*member) for member in configuration.members))
         )
         head = _MARK.pack(
             kind,
             _MARK.size - _FRAME.size + len(rest),
-            held.index,
-            held.term,
-            held.stamp,
+            snapshot.index,
+            snapshot.term,
+            snapshot.stamp,
             mark.file_bytes,
             mark.file_crc,
             configuration.slots,

@@ -88,7 +88,16 @@ class Opened(NamedTuple):
 
 
 class Store:
-    """A data directory that is open for writing."""
+    """A data directory that is open for writing.
+
+    Invariants:
+
+    - At most one group is unsynced, and nothing follows a group whose write or sync has failed.
+    - A group shares no sector with another group, or with its segment's closing marker.
+    - The newest segment is never deleted, and each begins with the hard state and the mark.
+    - A snapshot's file is synced before its mark, and deleted only after another mark is synced.
+    - A segment is deleted only if the marked snapshot covers or has replaced all its entries.
+    """
 
     def __init__(self, directory: Directory, identity: Identity, sizes: Sizes) -> None:
         """Use `open` to create a store."""
@@ -124,11 +133,13 @@ class Store:
         """The next record group's offset within the segment."""
         self._capacity = 0
         """The segment's usable size in bytes, which excludes the closing marker."""
-        self._highest: dict[int, int] = {}
+        self._highest_index: dict[int, int] = {}
+        """For each segment, the highest index written to it since the last installed snapshot."""
         self._spare_bytes = 0
         self._is_preparing = False
-        self._wait: Callable[[], None] = _no_wait
-        self._is_broken = False
+        self._wait_for_spare: Callable[[], None] = _no_wait
+        self._is_poisoned = False
+        """Whether a group was begun and not finished."""
 
     @classmethod
     def open(
@@ -151,7 +162,7 @@ class Store:
         restored = restored_state(directory, log, identity)
         check(restored, snapshot_file)
         store = cls(directory, identity, sizes)
-        store._begin(log)
+        store._repair(log)
         store._note_log(_cluster_id(restored.snapshot, [restored]))
         return Opened(store, restored, snapshot_file, store.identity)
 
@@ -196,7 +207,7 @@ class Store:
         for place, save in enumerate(saves):
             encoder.save(save, mark if place == 0 else None)
         self._finish_group(encoder)
-        self._follow(saves, mark)
+        self._record_write(saves, mark)
         self.prepare()
 
     def stage_snapshot(self, snapshot: Snapshot, file: bytes) -> Mark:
@@ -218,10 +229,11 @@ class Store:
         If a newer snapshot was installed in the meantime, the staged one is deleted instead. One
         with the same index takes the place of a damaged file.
         """
-        held = self._mark
-        if held is not None and (held.snapshot.index > mark.snapshot.index or held == mark):
-            if mark.name != held.name:
-                self.directory.unlink(mark.name)
+        current = self._mark
+        if current == mark:
+            return
+        if current is not None and current.snapshot.index > mark.snapshot.index:
+            self.directory.unlink(mark.name)
             return
         encoder = self._begin_group(MARK_BYTES)
         encoder.mark(MARK, mark)
@@ -264,18 +276,18 @@ class Store:
         after `index`.
         """
         limit = min(index, self._mark.snapshot.index if self._mark else 0)
-        for segment in sorted(self._highest):
-            if segment == self._position.segment or self._highest[segment] > limit:
+        for segment in sorted(self._highest_index):
+            if segment == self._position.segment or self._highest_index[segment] > limit:
                 break
             self.directory.unlink(segment_name(segment))
-            del self._highest[segment]
+            del self._highest_index[segment]
 
     def note_cluster(self, cluster_id: bytes) -> None:
         """Record that this node has contacted a cluster.
 
         This prevents the node from ever bootstrapping a new cluster.
         """
-        self._identify(self.identity._replace(cluster_id=cluster_id))
+        self._update_identity(self.identity._replace(cluster_id=cluster_id))
 
     def patiently(self, make_file: Callable[[], _T]) -> _T:
         """Make a file that nothing refers to yet, as often as `outwait` allows."""
@@ -293,24 +305,29 @@ class Store:
         """
         if self._offset * 2 >= self._capacity and not self._spare_bytes and not self._is_preparing:
             self._is_preparing = True
-            self._wait = self.in_background(self._prepare)
+            self._wait_for_spare = self.in_background(self._prepare)
 
     # Opening
 
-    def _begin(self, log: Recovered) -> None:
+    def _repair(self, log: Recovered) -> None:
         """Prepare the recovered log for writing.
 
         Clean up after the previous process, sync the recovered data, and write a new record group.
         """
         replay = log.replay
-        self._hard_state, self._mark = replay.hard_state, replay.mark
-        self._position, self._last_index = log.position, replay.last_index
+        self._hard_state = replay.hard_state
+        self._mark = replay.mark
+        self._position = log.position
+        self._last_index = replay.last_index
         self._capacity = max(0, log.segment_bytes - SECTOR)
-        self._segment, self._offset = log.position.segment, align(log.position.end)
-        self._highest = {segment: replay.highest.get(segment, 0) for segment in log.segments}
+        self._segment = log.position.segment
+        self._offset = align(log.position.end)
+        self._highest_index = {
+            segment: replay.highest_index.get(segment, 0) for segment in log.segments
+        }
         for torn in log.torn:
-            self._keep_aside(torn)
-        self._clean(log.surplus)
+            self._copy_torn_write(torn)
+        self._delete_leftovers(log.surplus)
         if log.segments:
             # After a failed sync, the operating system may return data that is not on disk, and
             # even report it as synced. Rewriting the data is the only way to make sure that it is
@@ -319,7 +336,7 @@ class Store:
             self.directory.write_at(name, log.last_group, log.last_bytes)
             self.directory.sync(name)
         if len(log.segments) > 1:
-            self._close(log.segments[-2])
+            self._close_segment(log.segments[-2])
         self.directory.sync_directory()
         if log.torn:
             # Continue in a new segment instead of overwriting the discarded tail of the log.
@@ -329,7 +346,7 @@ class Store:
         encoder.hard_state(self._hard_state)
         self._finish_group(encoder)
 
-    def _keep_aside(self, torn: Torn) -> None:
+    def _copy_torn_write(self, torn: Torn) -> None:
         name = f"{TORN_PREFIX}{torn.segment:012d}-{torn.offset}"
         put(self.directory, name, torn.data)
         self.notes.append(
@@ -341,10 +358,10 @@ class Store:
         for old in kept[:-KEPT_TORN]:
             self.directory.unlink(old)
 
-    def _clean(self, surplus: Sequence[int]) -> None:
-        held = self._mark.name if self._mark else ""
+    def _delete_leftovers(self, surplus: Sequence[int]) -> None:
+        current_snapshot = self._mark.name if self._mark else ""
         for name in self.directory.list():
-            if is_leftover(name) and name != held:
+            if is_leftover(name) and name != current_snapshot:
                 self.directory.unlink(name)
         for segment in surplus:
             self.directory.unlink(segment_name(segment))
@@ -353,12 +370,12 @@ class Store:
 
     def _begin_group(self, need: int) -> Encoder:
         """Start a new group of records, with room for `need` bytes."""
-        if self._is_broken:
+        if self._is_poisoned:
             raise RuntimeError("a write failed, nothing more can be written")
-        self._is_broken = True
+        self._is_poisoned = True
         if self._offset + align(HEADER_BYTES + need) > self._capacity:
             need += HARD_STATE_BYTES + MARK_BYTES
-            self._next_segment(align(HEADER_BYTES + need) + SECTOR)
+            self._roll_segment(align(HEADER_BYTES + need) + SECTOR)
         encoder = Encoder(self._position.chain)
         if self._offset == 0:
             # Write the current state again in the new segment, because earlier segments will be
@@ -369,15 +386,15 @@ class Store:
         return encoder
 
     def _finish_group(self, encoder: Encoder) -> None:
-        held = self._position
+        previous = self._position
         header = Header(
             self.identity.log_id,
             self._segment,
-            held.group + 1,
+            previous.group + 1,
             self._last_index,
             self._offset,
-            held.end,
-            held.chain,
+            previous.end,
+            previous.chain,
             encoder.length,
             self._capacity + SECTOR,
         )
@@ -385,13 +402,13 @@ class Store:
         self.directory.write_at(name, self._offset, encode_group(header, encoder.parts))
         self.directory.sync(name)
         self._position = Position(self._segment, header.end, header.group, encoder.chain)
-        if self._segment > held.segment > 0:
-            self._close(held.segment)
+        if self._segment > previous.segment > 0:
+            self._close_segment(previous.segment)
         self._offset = align(header.end)
-        self._highest.setdefault(self._segment, 0)
-        self._is_broken = False
+        self._highest_index.setdefault(self._segment, 0)
+        self._is_poisoned = False
 
-    def _close(self, segment: int) -> None:
+    def _close_segment(self, segment: int) -> None:
         """Write a segment's closing marker, which indicates that another segment follows.
 
         Recovery uses the marker to detect a missing segment. The marker overwrites existing bytes,
@@ -402,14 +419,14 @@ class Store:
         self.directory.write_at(name, self.directory.size(name) - SECTOR, closing)
         self.directory.sync(name)
 
-    def _follow(self, saves: Sequence[Save], mark: Mark | None) -> None:
+    def _record_write(self, saves: Sequence[Save], mark: Mark | None) -> None:
         """Update the in-memory state after a write, and delete obsolete files."""
-        highest = self._highest
+        highest = self._highest_index
         for save in saves:
             if save.hard_state is not None:
                 self._hard_state = save.hard_state
             if save.snapshot is not None:
-                self._highest = highest = dict.fromkeys(highest, 0)
+                self._highest_index = highest = dict.fromkeys(highest, 0)
                 self._last_index = 0
             if save.entries:
                 self._last_index = save.entries[-1].index
@@ -420,26 +437,28 @@ class Store:
         self._note_log(_cluster_id(mark and mark.snapshot, saves))
 
     def _replace_mark(self, mark: Mark) -> None:
-        old, self._mark = self._mark, mark
+        old = self._mark
+        self._mark = mark
         if old is not None and old.name != mark.name:
             with suppress(FileNotFoundError):
                 self.directory.unlink(old.name)
 
     # Segments
 
-    def _next_segment(self, need: int) -> None:
-        self._wait()
+    def _roll_segment(self, need: int) -> None:
+        self._wait_for_spare()
         if self._spare_bytes < need:
-            # The log waits for this file, which may also use the space that `room` keeps free.
+            # The log waits for this file, so `room` doesn't limit its size.
             self.patiently(partial(self._make_spare, max(need, self._sizes.first)))
         self._segment += 1
         # The new name may need a new block in the directory.
         self.patiently(partial(self.directory.rename, SPARE, segment_name(self._segment)))
         self.directory.sync_directory()
-        self._capacity, self._spare_bytes = self._spare_bytes - SECTOR, 0
+        self._capacity = self._spare_bytes - SECTOR
+        self._spare_bytes = 0
         self._offset = 0
 
-    def _next_bytes(self) -> int:
+    def _next_segment_bytes(self) -> int:
         return min(max(self._sizes.first, 2 * (self._capacity + SECTOR)), self._sizes.largest)
 
     def _make_spare(self, size: int) -> None:
@@ -456,10 +475,11 @@ class Store:
     def _prepare(self) -> None:
         """Create the next segment, falling back to the minimum size if disk space is short."""
         try:
-            shortage, room = OSError(errno.ENOSPC, "No space left on device"), self.room()
-            for size in sorted({self._next_bytes(), self._sizes.first}, reverse=True):
+            shortage = OSError(errno.ENOSPC, "No space left on device")
+            bytes_max = self.room()
+            for size in sorted({self._next_segment_bytes(), self._sizes.first}, reverse=True):
                 try:
-                    if size <= room:
+                    if size <= bytes_max:
                         self._make_spare(size)
                         break
                 except OSError as error:
@@ -482,9 +502,9 @@ class Store:
         If the log later goes missing, recovery can then detect the loss.
         """
         if cluster_id:
-            self._identify(self.identity._replace(cluster_id=cluster_id, has_log=True))
+            self._update_identity(self.identity._replace(cluster_id=cluster_id, has_log=True))
 
-    def _identify(self, identity: Identity) -> None:
+    def _update_identity(self, identity: Identity) -> None:
         if identity != self.identity:
             self.patiently(partial(write_identity, self.directory, identity))
             self.identity = identity

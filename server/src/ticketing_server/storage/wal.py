@@ -45,12 +45,12 @@ class Replay:
     hard_state: HardState = field(default_factory=HardState)
     mark: Mark | None = None
     entries: list[Entry] = field(default_factory=list)
-    highest: dict[int, int] = field(default_factory=dict)
+    highest_index: dict[int, int] = field(default_factory=dict)
     """The highest log entry index in each segment."""
     last_index: int = 0
     """The index of the last entry, which may be in a segment that was deleted."""
 
-    def take(self, record: Record, segment: int) -> None:
+    def apply(self, record: Record, segment: int) -> None:
         """Apply a record, raising `ValueError` if it is an out-of-sequence log entry."""
         if isinstance(record, Entry):
             self._entry(record, segment)
@@ -61,21 +61,21 @@ class Replay:
             if kind == INSTALL:
                 self.entries.clear()
                 self.last_index = 0
-                self.highest = dict.fromkeys(self.highest, 0)
+                self.highest_index = dict.fromkeys(self.highest_index, 0)
 
     def _entry(self, entry: Entry, segment: int) -> None:
         entries = self.entries
         if entries:
             # The first entries may be missing, because old segments are deleted.
-            place = max(0, entry.index - entries[0].index)
-            if place > len(entries):
+            kept = max(0, entry.index - entries[0].index)
+            if kept > len(entries):
                 raise ValueError(
                     f"entry {entry.index} follows {entries[0].index} to {entries[-1].index}"
                 )
-            del entries[place:]
+            del entries[kept:]
         entries.append(entry)
         self.last_index = entry.index
-        self.highest[segment] = max(self.highest.get(segment, 0), entry.index)
+        self.highest_index[segment] = max(self.highest_index.get(segment, 0), entry.index)
 
 
 class Torn(NamedTuple):
@@ -145,7 +145,7 @@ def read_log(directory: Directory, log_id: int, *, is_live: bool = False) -> Rec
     then assumed to be a write in progress, and is treated as the end of the log.
     """
     numbers = segments_of(directory)
-    headless: list[Torn] = []
+    headerless: list[Torn] = []
     last: Header | None = None
     data = b""
     for number in reversed(numbers):
@@ -153,21 +153,21 @@ def read_log(directory: Directory, log_id: int, *, is_live: bool = False) -> Rec
         last = last_header(data, log_id, number)
         if last is not None:
             break
-        headless.append(Torn(number, 0, data.rstrip(b"\0")))
-    torn = [tail for tail in headless if tail.data]
+        headerless.append(Torn(number, 0, data.rstrip(b"\0")))
+    torn = [tail for tail in headerless if tail.data]
     if last is None:
         if numbers not in ([], [1]):
             raise refusal(directory, numbers[0], 0, "the whole log is unreadable")
         return Recovered(Replay(), beginning(log_id), 0, 0, b"", torn, [], numbers)
-    if len(headless) > 1:
-        raise refusal(directory, headless[-1].segment, 0, "the whole file is unreadable")
+    if len(headerless) > 1:
+        raise refusal(directory, headerless[-1].segment, 0, "the whole file is unreadable")
     if not is_live and is_closed(data, log_id, last.segment):
         raise _missing(directory, last.segment + 1)
     first = last.segment
     while first - 1 in numbers:
         first -= 1
     segments = list(range(first, last.segment + 1))
-    reader = _Reader(directory, log_id, first)
+    reader = _Replayer(directory, log_id, first)
     try:
         for number in segments[:-1]:
             reader.read_whole(number)
@@ -213,7 +213,7 @@ def last_header(data: bytes, log_id: int, segment: int) -> Header | None:
     return None
 
 
-class _Reader:
+class _Replayer:
     """Reads log segments in order, checking that no record group is out of sequence."""
 
     def __init__(self, directory: Directory, log_id: int, first: int) -> None:
@@ -224,7 +224,7 @@ class _Reader:
         self.replay = Replay()
         self.segment = first
         self.position = beginning(log_id)
-        self._is_begun = first == 1
+        self._knows_position = first == 1
         """Whether `position` is known.
 
         If older segments were deleted, the position is taken from the first remaining header. That
@@ -238,16 +238,16 @@ class _Reader:
         """
         data = self._read(segment)
         self.segment = segment + 1
-        follower = self._header(self._read(segment + 1), 0)
+        next_header = self._header(self._read(segment + 1), 0)
         self.segment = segment
         offset = 0
         while True:
-            header = self._follow(data, offset)
-            stop = min(header.end, follower.previous_end)
-            self._records(data, header, stop)
-            if stop == follower.previous_end:
+            header = self._enter_group(data, offset)
+            stop = min(header.end, next_header.previous_end)
+            self._replay_records(data, header, stop)
+            if stop == next_header.previous_end:
                 return
-            offset = self._padding(data)
+            offset = self._skip_padding(data)
 
     def read_last(self, data: bytes, last: Header) -> int | None:
         """Read the last segment.
@@ -258,13 +258,13 @@ class _Reader:
         self.segment = last.segment
         offset = 0
         while offset < last.offset:
-            header = self._follow(data, offset)
-            self._records(data, header, header.end)
-            offset = self._padding(data)
-        header = self._follow(data, offset)
+            header = self._enter_group(data, offset)
+            self._replay_records(data, header, header.end)
+            offset = self._skip_padding(data)
+        header = self._enter_group(data, offset)
         try:
-            self._records(data, header, header.end)
-            offset = self._padding(data)
+            self._replay_records(data, header, header.end)
+            offset = self._skip_padding(data)
         except Damaged:
             return self.position.end
         return self.position.end if data[offset:].strip(b"\0") else None
@@ -281,24 +281,28 @@ class _Reader:
             raise Damaged(offset, "the header of a group is invalid")
         return header
 
-    def _follow(self, data: bytes, offset: int) -> Header:
+    def _enter_group(self, data: bytes, offset: int) -> Header:
         """Return the next record group's header, or raise `Damaged` if it is out of sequence."""
         header = self._header(data, offset)
         size = header.segment_bytes
         if len(data) != size:
             what = f"the file has {len(data)} bytes instead of {size}"
             raise Damaged(min(len(data), size), what)
-        held = self.position
-        follows = (held.group + 1, held.end, held.chain)
-        if self._is_begun and (header.group, header.previous_end, header.chain) != follows:
+        previous = self.position
+        continues = (
+            header.group == previous.group + 1
+            and header.previous_end == previous.end
+            and header.chain == previous.chain
+        )
+        if self._knows_position and not continues:
             raise Damaged(offset, "a group doesn't continue the previous one")
-        if not self._is_begun:
+        if not self._knows_position:
             self.replay.last_index = header.last_index
-        self._is_begun = True
+        self._knows_position = True
         self.position = Position(self.segment, header.begin, header.group, header.chain)
         return header
 
-    def _records(self, data: bytes, header: Header, stop: int) -> None:
+    def _replay_records(self, data: bytes, header: Header, stop: int) -> None:
         """Read a group's records up to offset `stop`."""
         view = memoryview(data)
         _, offset, group, chain = self.position
@@ -308,12 +312,12 @@ class _Reader:
                 raise Damaged(offset, "a record has changed")
             record, offset, chain = found
             try:
-                self.replay.take(record, self.segment)
+                self.replay.apply(record, self.segment)
             except ValueError as error:
                 raise Damaged(offset, str(error)) from None
             self.position = Position(self.segment, offset, group, chain)
 
-    def _padding(self, data: bytes) -> int:
+    def _skip_padding(self, data: bytes) -> int:
         """Check the padding after a record group, and return the next group's offset."""
         end = self.position.end
         offset = align(end)

@@ -1,5 +1,5 @@
-//! Answers a hello: checks the secret and its access, takes over an older connection, and applies the
-//! connection limit.
+//! Answers a hello: checks the secret and its access, takes over an older connection, and applies
+//! the connection limit.
 
 use std::mem::take;
 
@@ -33,7 +33,9 @@ impl<S, M: Mode> Dispatcher<S, M> {
             self.set_timer(handle, due_ns);
             return false;
         };
-        let (client, hello_number, label) = (hello.client(), hello.number(), hello.label());
+        let client = hello.client();
+        let hello_number = hello.number();
+        let label = hello.label();
         // The new connection has no identity yet, so its own fields lack these.
         let newcomer = || {
             vec![
@@ -50,11 +52,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
             self.refuse_naming(handle, Refusal::new(ERROR_FORBIDDEN, text), who, now);
             return false;
         }
+        // A client has one connection. The higher number wins, so a delayed hello ousts no newer
+        // one.
         if let Some(&rival) = self.clients.get(&client) {
             let rival_number = self.connections[rival]
                 .identity
                 .as_ref()
-                .map_or(0, |it| it.hello_number);
+                .map_or(0, |identity| identity.hello_number);
             let loser = if hello_number > rival_number {
                 rival
             } else {
@@ -106,7 +110,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
             label,
             secret,
         });
-        (connection.state, connection.heard_ns) = (State::Open, now);
+        connection.state = State::Open;
+        connection.heard_ns = now;
         *self.counters.welcomed.entry(connection.kind()).or_default() += 1;
         self.log
             .limited(now, Level::Debug, "connected", "", || connection.fields());
@@ -134,10 +139,10 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     pub(super) fn leave_handshakes(&mut self, handle: u32) {
-        let place = self.connections[handle].place;
-        self.handshakes.swap_remove(place);
-        if let Some(&moved) = self.handshakes.get(place) {
-            self.connections[moved].place = place;
+        let index = self.connections[handle].handshake_index;
+        self.handshakes.swap_remove(index);
+        if let Some(&moved) = self.handshakes.get(index) {
+            self.connections[moved].handshake_index = index;
         }
     }
 }

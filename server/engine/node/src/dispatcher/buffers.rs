@@ -18,14 +18,18 @@ const FULL: &str = "the server's buffers are full, and this connection used the 
 pub(super) struct Buffers {
     /// The capacity of the output buffers of the connections whose sockets are full.
     pub blocked_bytes: usize,
-    /// The total at the last measurement, and the part of it that was in `blocked_bytes`.
-    measured_bytes: (u64, u64),
+    /// The total at the last measurement.
+    measured_bytes: u64,
+    /// The part of that total that was in `blocked_bytes`.
+    measured_blocked_bytes: u64,
     /// The value of `Dispatcher::traffic` at the last measurement.
     traffic: u64,
+    /// The sum of all that `expect_buffered` has added. It never falls.
     unread_bytes: u64,
 }
 
 impl Buffers {
+    /// Bring a connection's part of `blocked_bytes` up to date.
     #[cold]
     pub fn recount<S>(&mut self, connection: &mut Connection<S>) {
         let bytes = if connection.is_blocked {
@@ -33,8 +37,8 @@ impl Buffers {
         } else {
             0
         };
-        self.blocked_bytes =
-            self.blocked_bytes + bytes - std::mem::replace(&mut connection.blocked_bytes, bytes);
+        self.blocked_bytes = self.blocked_bytes + bytes - connection.blocked_bytes;
+        connection.blocked_bytes = bytes;
     }
 }
 
@@ -46,8 +50,9 @@ impl<S, M: Mode> Dispatcher<S, M> {
             + self.buffers.blocked_bytes
     }
 
-    /// Return a counter that rises at least as fast as the buffers outside `blocked_bytes`. A byte that
-    /// was sent may still be in the kernel, and may have left twice its size in an output buffer.
+    /// Return a counter that rises at least as fast as the buffers outside `blocked_bytes`. A byte
+    /// that was sent may still be in the kernel, and may have left twice its size in an output
+    /// buffer.
     fn traffic(&self) -> u64 {
         3 * self.counters.sent_bytes
             + self.serial * CONNECTION_BYTES as u64
@@ -65,7 +70,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
     }
 
-    /// Return the limit on the connections' buffers. While a follower has relays, the other half is theirs.
+    /// Return the limit on the connections' buffers. While a follower has relays, the other half is
+    /// theirs.
     fn buffer_limit(&self) -> Option<u64> {
         self.limits.buffered_bytes.map(|limit| {
             if self.mode.relay_sockets() > 0 {
@@ -79,21 +85,18 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Whether the driver must call `limit_buffers`.
     pub fn buffers_may_be_full(&self) -> bool {
         self.buffer_limit().is_some_and(|limit| {
-            let Buffers {
-                blocked_bytes,
-                measured_bytes: (total, blocked),
-                traffic,
-                ..
-            } = self.buffers;
+            let buffers = &self.buffers;
+            let estimate = buffers.measured_bytes - buffers.measured_blocked_bytes
+                + buffers.blocked_bytes as u64
+                + (self.traffic() - buffers.traffic);
             // A total just below the limit must not be measured in every turn.
-            total - blocked + blocked_bytes as u64 + (self.traffic() - traffic)
-                > limit.max(total + limit / 8)
+            estimate > limit.max(buffers.measured_bytes + limit / 8)
         })
     }
 
     /// Measure the buffers. If they exceed the limit, close the connections that use the most until
-    /// three quarters are left, and return their handles. Their output is discarded, maybe inside a frame,
-    /// so the driver must send nothing more. They are closed in the next turn.
+    /// three quarters are left, and return their handles. Their output is discarded, maybe inside a
+    /// frame, so the driver must send nothing more. They are closed in the next turn.
     pub fn limit_buffers(&mut self, bytes_of_socket: impl Fn(&S) -> usize, now: u64) -> Vec<u32> {
         let Some(limit) = self.buffer_limit() else {
             return Vec::new();
@@ -117,10 +120,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
             *bytes =
                 (connection.blocked_bytes + closing + bytes_of_socket(&connection.socket)) as u64;
         }
-        let (mut total, mut closed) = (
-            users.iter().map(|&(bytes, _)| bytes).sum::<u64>(),
-            Vec::new(),
-        );
+        let mut total = users.iter().map(|&(bytes, _)| bytes).sum::<u64>();
+        let mut closed = Vec::new();
         if total > limit {
             self.log_limit("buffered_bytes", limit, now);
             users.sort_unstable_by_key(|&user| Reverse(user));
@@ -133,7 +134,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 closed.push(handle);
             }
         }
-        self.buffers.measured_bytes = (total, self.buffers.blocked_bytes as u64);
+        self.buffers.measured_bytes = total;
+        self.buffers.measured_blocked_bytes = self.buffers.blocked_bytes as u64;
         self.buffers.traffic = self.traffic();
         closed
     }
@@ -148,7 +150,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
         self.refuse(handle, Refusal::new(ERROR_SLOW_READER, FULL), now);
         let connection = &mut self.connections[handle];
-        (connection.out, connection.sent) = (Vec::new(), 0);
+        connection.out = Vec::new();
+        connection.sent = 0;
         self.buffers.recount(connection);
     }
 }

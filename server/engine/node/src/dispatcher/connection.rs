@@ -28,8 +28,8 @@ pub enum State {
     Paused,
     /// The dispatcher has ended the connection. Its last frame follows the replies that it is owed.
     Ending,
-    /// The output is sent, and input is discarded. Closing a socket that has unread data would reset
-    /// the connection, and the client might lose the last frame.
+    /// The output is sent, and input is discarded. Closing a socket that has unread data would
+    /// reset the connection, and the client might lose the last frame.
     Lingering {
         until_ns: u64,
     },
@@ -39,8 +39,11 @@ pub enum State {
 
 /// What a client proved in its hello.
 pub struct Identity {
+    /// The protocol version.
     pub version: u8,
+    /// The id that the client has chosen, which outlives its connections.
     pub client: u64,
+    /// The client's number for this connection. A higher one takes over from a lower one.
     pub hello_number: u32,
     pub label: String,
     pub secret: Secret,
@@ -62,7 +65,8 @@ pub(crate) struct Served {
     pub is_detached: bool,
     /// The slot of the last leader that the client was told about.
     pub reported_leader: u8,
-    /// The number of the last look for unread connections that found it, unless a reply has followed.
+    /// The number of the last periodic check that found the node not reading this connection,
+    /// unless a reply has followed. After two such checks in a row, the client gets a sign of life.
     pub unanswered_at: Option<u32>,
 }
 
@@ -70,29 +74,36 @@ pub(crate) struct Served {
 pub struct Connection<S> {
     pub socket: S,
     pub state: State,
-    /// A serial number in the upper half and the handle in the lower half. Unlike a handle, it is not
-    /// reused, so replies for a closed connection can't reach its successor.
+    /// A serial number in the upper half and the handle in the lower half. Unlike a handle, it is
+    /// not reused, so replies for a closed connection can't reach its successor.
     pub number: u64,
+    /// The client's address.
     pub peer: String,
     /// Whether a follower has passed this connection on. The driver sets it.
     pub is_relayed: bool,
     pub(crate) transport: &'static str,
+    /// The greeting that was sent. The MACs of the hello and the welcome cover it.
     pub(super) greeting: Greeting,
+    /// The random time for which the connection would stay `Denied`.
     pub(super) denial_delay_ns: u64,
+    /// None until the client is welcomed.
     pub identity: Option<Identity>,
     /// The index in `Dispatcher::handshakes`, until the handshake ends.
-    pub(super) place: usize,
+    pub(super) handshake_index: usize,
     /// The start of an incomplete frame.
     pub(crate) rest: Vec<u8>,
     pub(crate) out: Vec<u8>,
     /// How many bytes at the start of `out` have been sent.
     pub(super) sent: usize,
+    /// Whether the socket was full at the last write.
     pub(super) is_blocked: bool,
     /// This connection's part of `Buffers::blocked_bytes`.
     pub(super) blocked_bytes: usize,
-    pub(super) has_news: bool,
+    /// Whether the handle is in `Dispatcher::dirty`.
+    pub(super) is_dirty: bool,
     /// When the current timeout began: at the greeting, the last input, or the pause.
     pub(crate) heard_ns: u64,
+    /// When the connection's timer fires, or `NEVER`.
     pub(super) due_ns: u64,
     pub(crate) served: Served,
 }
@@ -133,7 +144,8 @@ impl<S> Connection<S> {
         self.sent += bytes;
         let left = self.out.len() - self.sent;
         if left <= self.sent {
-            self.out.drain(..std::mem::take(&mut self.sent));
+            self.out.drain(..self.sent);
+            self.sent = 0;
             self.out.shrink_to(OUT_BYTES_KEPT.max(2 * left));
         }
         left
@@ -144,7 +156,7 @@ impl<S> Connection<S> {
         let (version, label) = self
             .identity
             .as_ref()
-            .map_or((0, ""), |it| (it.version, &it.label));
+            .map_or((0, ""), |identity| (identity.version, &identity.label));
         let named = label
             .rsplit(';')
             .next()

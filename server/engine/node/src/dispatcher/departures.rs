@@ -82,13 +82,14 @@ impl<S, M> Dispatcher<S, M> {
 
 #[test]
 fn the_clients_that_left_last_are_remembered() {
-    for (connections_max, room) in [
+    for (connections_max, capacity) in [
         (5, REMEMBERED_MIN),
         (REMEMBERED_MIN + 5, REMEMBERED_MIN + 5),
     ] {
         let mut departures = Departures::default();
-        for client in (0..room).chain([0, 0, room]) {
-            let (label, secret) = ("name".into(), super::Secret::empty());
+        for client in (0..capacity).chain([0, 0, capacity]) {
+            let label = "name".into();
+            let secret = super::Secret::empty();
             let identity = Identity {
                 version: 5,
                 client,
@@ -99,9 +100,9 @@ fn the_clients_that_left_last_are_remembered() {
             departures.add(&identity, "peer", "eof", connections_max);
         }
         assert_eq!(
-            Vec::from_iter((0..=room).filter(|&client| departures.fields(client).is_empty())),
+            Vec::from_iter((0..=capacity).filter(|&client| departures.fields(client).is_empty())),
             [1]
         );
-        assert_eq!(departures.order.len() as u64, room);
+        assert_eq!(departures.order.len() as u64, capacity);
     }
 }

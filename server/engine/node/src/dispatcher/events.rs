@@ -6,6 +6,7 @@ use super::{Dispatcher, Mode};
 use crate::logger::{Level, Value};
 use crate::SECOND;
 
+/// How long a resource's top user is cached, because finding it takes a scan.
 const TOP_USER_KEPT_NS: u64 = 10 * SECOND;
 const GRACE_TOO_SHORT: &str =
     "a client still uses a ticket that this server has forgotten, and grants have begun, so \
@@ -13,7 +14,7 @@ const GRACE_TOO_SHORT: &str =
 
 impl<S, M: Mode> Dispatcher<S, M> {
     pub(crate) fn log_limit(&mut self, resource: &'static str, limit: u64, now: u64) {
-        let Some(last) = self.log.allow(now, Level::Warning, "limit_reached") else {
+        let Some(trailing_fields) = self.log.allow(now, Level::Warning, "limit_reached") else {
             return;
         };
         if self
@@ -34,7 +35,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             ("resource", Value::text(resource)),
             ("limit", Value::plain(limit)),
         ];
-        let fields = [first, self.top_users[resource].0.clone(), last].concat();
+        let fields = [first, self.top_users[resource].0.clone(), trailing_fields].concat();
         self.log.always(Level::Warning, "limit_reached", "", fields);
     }
 
@@ -71,7 +72,9 @@ impl<S, M: Mode> Dispatcher<S, M> {
             }
             None => rate_limit(),
         };
-        let Some(last) = allowed else { return };
+        let Some(trailing_fields) = allowed else {
+            return;
+        };
         let mut fields = vec![("keys", Value::List(keys))];
         fields.extend(token.map(|token| ("token", Value::plain(token))));
         fields.push(("client_id", Value::plain(client)));
@@ -84,15 +87,16 @@ impl<S, M: Mode> Dispatcher<S, M> {
             } else {
                 &["label", "peer", "secret"]
             };
-            fields.extend(
-                shown
+            fields.extend(shown.iter().filter_map(|name| {
+                about_client
                     .iter()
-                    .filter_map(|name| about_client.iter().find(|it| it.0 == *name).cloned()),
-            );
+                    .find(|(field, _)| field == name)
+                    .cloned()
+            }));
         } else {
             fields.extend(self.departures.fields(client));
         }
-        fields.extend(last);
+        fields.extend(trailing_fields);
         self.log.always(level, name, text, fields);
     }
 }

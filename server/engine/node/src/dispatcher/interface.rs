@@ -7,13 +7,17 @@ use super::{Connection, Dispatcher, Totals};
 
 #[derive(Clone, Copy)]
 pub struct Limits {
+    /// The most welcomed clients, together with the sockets of a follower's relays.
     pub connections: u64,
+    /// The most open handshakes. One more evicts a random earlier one.
     pub handshakes: u64,
     pub waiters_per_key: u64,
     pub waiters: u64,
     pub held_keys: u64,
+    /// A connection with more unsent output is paused, until a quarter of this is left.
     pub unsent_bytes: u64,
     pub max_lease_ms: u64,
+    /// How often an idle client must send a ping.
     pub keepalive_s: u64,
     pub reattach_grace_ms: u64,
     pub restart_grace_ms: u64,
@@ -99,7 +103,8 @@ impl Secret {
     }
 }
 
-/// How requests reach the lock table: at once in `Memory`, and through the log in `cluster::serving`.
+/// How requests reach the lock table: at once in `Memory`, and through the log in
+/// `cluster::serving`.
 pub trait Mode: Sized {
     fn table(&self) -> &Table;
 
@@ -111,7 +116,8 @@ pub trait Mode: Sized {
     /// Return the time on the clock by which the table's leases end.
     fn table_time(&self, now: u64) -> u64;
 
-    /// Return how many bytes may be read from a connection in this turn. With 0, its input must wait.
+    /// Return how many bytes may be read from a connection in this turn. With 0, its input must
+    /// wait.
     fn part_bytes<S>(&self, connection: &Connection<S>) -> usize;
 
     /// Handle a client that has just been welcomed.

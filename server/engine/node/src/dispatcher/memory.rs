@@ -9,14 +9,18 @@ use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
 use crate::frames::{self, Authority, Refusal};
 use crate::logger::Logger;
 
-/// Takes the place of `PART_BYTES` while a set waits, because one request can then cause much more work.
+/// Takes the place of `PART_BYTES` while a set waits, because one request can then cause much more
+/// work.
 const PART_BYTES_OF_SETS: usize = 1024;
+/// Each millisecond of the wall clock is worth about a million tokens.
+const TOKEN_BITS_PER_MS: u32 = 20;
 
 pub type MemoryDispatcher<S> = Dispatcher<S, Memory>;
 
 /// The state that only a `MemoryDispatcher` has.
 pub struct Memory {
     table: Table,
+    /// What the table will apply at the end of this turn.
     batch: Batch,
 }
 
@@ -40,7 +44,8 @@ impl Mode for Memory {
     fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, _: u64) {
         let connection = &dispatcher.connections[handle];
         let identity = connection.identity.as_ref().expect("a welcomed client");
-        let (label, prefix) = (identity.label.as_bytes(), identity.prefix());
+        let label = identity.label.as_bytes();
+        let prefix = identity.prefix();
         dispatcher
             .mode
             .batch
@@ -49,26 +54,23 @@ impl Mode for Memory {
     }
 
     fn receive<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, data: &[u8], now: u64) {
-        let (connection, batch) = (
-            &mut dispatcher.connections[handle],
-            &mut dispatcher.mode.batch,
-        );
-        let (before, runs, may_share) = (
-            connection.out.len(),
-            batch.runs.len(),
-            connection.may_share(),
-        );
-        if !batch.feed(
+        let connection = &mut dispatcher.connections[handle];
+        let batch = &mut dispatcher.mode.batch;
+        let out_before = connection.out.len();
+        let runs_before = batch.runs.len();
+        let may_share = connection.may_share();
+        let is_valid = batch.feed(
             connection.number,
             may_share,
             data,
             &mut connection.rest,
             &mut connection.out,
-        ) {
+        );
+        if !is_valid {
             let refusal = frames::explain(&connection.rest, may_share);
             dispatcher.refuse(handle, refusal, now);
-        } else if connection.out.len() > before {
-            if batch.runs.len() == runs {
+        } else if connection.out.len() > out_before {
+            if batch.runs.len() == runs_before {
                 // A client that only pings is idle, and needs no large buffer.
                 connection.out.shrink_to_fit();
             }
@@ -92,7 +94,10 @@ impl Mode for Memory {
 impl<S> MemoryDispatcher<S> {
     /// The wall clock `unix_ms` puts all tokens above those of earlier runs.
     pub fn new(limits: Limits, secrets: Vec<Secret>, log: Logger, unix_ms: u64, now: u64) -> Self {
-        let mut table = Table::new((unix_ms << 20).saturating_sub(1), limits.of_table());
+        let mut table = Table::new(
+            (unix_ms << TOKEN_BITS_PER_MS).saturating_sub(1),
+            limits.of_table(),
+        );
         table.configure(limits.of_table(), now);
         table.report_slow_holds(limits.slow_hold_ms);
         Dispatcher::with_mode(
@@ -117,6 +122,7 @@ impl<S> MemoryDispatcher<S> {
             for (number, frame) in take(&mut table.refused) {
                 self.refuse(number as u32, Refusal::of_frame(&frame), now);
             }
+            // A refusal adds the end of its connection to the batch.
             if self.mode.batch.runs.is_empty() {
                 break;
             }
@@ -131,8 +137,9 @@ impl<S> MemoryDispatcher<S> {
         self.mode.table.wake_at().min(self.next_timer_ns())
     }
 
-    /// With `--max-memory`, count each key that is held above its limit as a waiter. A waiter is granted
-    /// its keys even at that limit, so a client could otherwise hold any number by waiting for them.
+    /// With `--max-memory`, count each key that is held above its limit as a waiter. A waiter is
+    /// granted its keys even at that limit, so a client could otherwise hold any number by waiting
+    /// for them.
     fn limit_waiters(&mut self) {
         if self.limits.buffered_bytes.is_some() {
             let table = &mut self.mode.table;

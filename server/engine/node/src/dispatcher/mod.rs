@@ -1,9 +1,9 @@
-//! Connects clients to the lock table: handshakes, takeover, limits, timers and closing. A `Mode` decides
-//! how their requests are executed.
+//! Connects clients to the lock table: handshakes, takeover, limits, timers and closing. A `Mode`
+//! decides how their requests are executed.
 //!
-//! In each turn, the driver calls `open`, `feed` and `eof`, and then ends the turn in the way of its mode.
-//! After that, it sends the output of each connection that `next_with_news` returns, and reports the result
-//! to `wrote`.
+//! In each turn, the driver calls `open`, `feed` and `eof`, and then ends the turn in the way of
+//! its mode. After that, it sends the output of each connection that `next_with_news` returns, and
+//! reports the result to `wrote`.
 
 mod admission;
 mod buffers;
@@ -42,6 +42,7 @@ pub type Entropy = [u8; NONCE_BYTES + 8];
 
 /// The most bytes to take from one connection in a turn.
 pub const PART_BYTES: usize = 16_384;
+/// Further timers wait for the next turn, so that a burst of them doesn't delay requests.
 const TIMERS_PER_TURN: usize = 256;
 /// How long an expired timeout waits for the driver to pass on a connection's input.
 const UNREAD_NS: u64 = SECOND;
@@ -50,8 +51,11 @@ const UNREAD_NS: u64 = SECOND;
 pub struct Counters {
     /// The connected clients, by protocol version, transport and language.
     pub welcomed: BTreeMap<(u8, &'static str, &'static str), u64>,
+    /// The connections that have ended, by reason.
     pub closed: BTreeMap<&'static str, u64>,
+    /// The connections that were refused before their welcome, by reason.
     pub handshake_failures: BTreeMap<&'static str, u64>,
+    /// The errors that have ended a connection, by code.
     pub errors: BTreeMap<u8, u64>,
     pub received_bytes: u64,
     pub sent_bytes: u64,
@@ -66,18 +70,20 @@ pub fn close_reason(code: u8) -> Option<&'static str> {
     }
 }
 
+/// All client connections of a server. `S` is the driver's socket, and `M` is the `Mode`.
 pub struct Dispatcher<S, M> {
     pub mode: M,
     pub limits: Limits,
     pub counters: Counters,
     pub(crate) log: Logger,
+    /// Whether all clients have been asked to leave, and new ones are refused.
     pub is_draining: bool,
     /// The connections, until the driver removes them. A handle is a position in this slab.
     pub connections: Slab<Connection<S>>,
     /// The handles of the connections that are still in the handshake.
     pub handshakes: Vec<u32>,
-    /// Returns whether a socket has input that `feed` has yet to get. The dispatcher asks before it closes a
-    /// connection for a missing hello or for silence.
+    /// Returns whether a socket has input that `feed` has yet to get. The dispatcher asks before it
+    /// closes a connection for a missing hello or for silence.
     pub has_input: fn(&S) -> bool,
     /// If this is empty, all secrets have been revoked, and nobody is admitted.
     secrets: Vec<Secret>,
@@ -86,12 +92,17 @@ pub struct Dispatcher<S, M> {
     pub(crate) clients: HashMap<u64, u32>,
     departures: Departures,
     repeats: Repeats,
+    /// Each connection's `due_ns` and handle. Input doesn't move a timer: one that fires too early
+    /// is set again.
     timers: BTreeSet<(u64, u32)>,
     ending: Vec<Ending>,
-    with_news: VecDeque<u32>,
+    /// The handles of the connections with new output or a new state, each at most once.
+    dirty: VecDeque<u32>,
+    /// How many connections have been opened.
     serial: u64,
     buffers: Buffers,
-    /// For each resource, the log fields that name its top user, and the time until which they are reused.
+    /// For each resource, the log fields that name its top user, and the time until which they are
+    /// reused.
     top_users: HashMap<&'static str, (Fields, u64)>,
 }
 
@@ -138,7 +149,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             repeats: Repeats::default(),
             timers: BTreeSet::new(),
             ending: Vec::new(),
-            with_news: VecDeque::new(),
+            dirty: VecDeque::new(),
             serial: 0,
             buffers: Buffers::default(),
             top_users: HashMap::new(),
@@ -175,7 +186,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         now: u64,
     ) -> u32 {
         let (nonce, drawn) = entropy.split_at(NONCE_BYTES);
-        let [delay, evicted] = [0, 4].map(|at| ticketing_table::wire::u32_at(drawn, at));
+        let delay = ticketing_table::wire::u32_at(drawn, 0);
+        let evicted = ticketing_table::wire::u32_at(drawn, 4);
         let delay_ms = AUTH_FAILED_DELAY_MS_MIN
             + delay % (AUTH_FAILED_DELAY_MS_MAX - AUTH_FAILED_DELAY_MS_MIN + 1);
         let greeting = frames::greeting(&self.authority, nonce);
@@ -189,13 +201,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
             greeting,
             denial_delay_ns: ns(delay_ms),
             identity: None,
-            place: self.handshakes.len(),
+            handshake_index: self.handshakes.len(),
             rest: Vec::new(),
             out: greeting.to_vec(),
             sent: 0,
             blocked_bytes: 0,
             is_blocked: false,
-            has_news: false,
+            is_dirty: false,
             heard_ns: now,
             due_ns: NEVER,
             served: Default::default(),
@@ -225,7 +237,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         }
     }
 
-    /// Return how many bytes `feed` should get from a connection in this turn. With 0, its input must wait.
+    /// Return how many bytes `feed` should get from a connection in this turn. With 0, its input
+    /// must wait.
     pub fn part_bytes(&self, handle: u32) -> usize {
         self.mode.part_bytes(&self.connections[handle])
     }
@@ -245,7 +258,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.announce(handle);
     }
 
-    /// Accept these secrets, and close the connections that used another or whose prefix has changed.
+    /// Accept these secrets, and close the connections that used another or whose prefix has
+    /// changed.
     pub fn replace_secrets(&mut self, secrets: Vec<Secret>, now: u64) {
         self.secrets = secrets;
         for handle in self.client_handles() {
@@ -294,7 +308,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         M::receive(self, handle, data, now);
     }
 
-    /// Return the handles of the connected clients in ascending order, so that a simulation can be repeated.
+    /// Return the handles of the connected clients in ascending order, so that a simulation can be
+    /// repeated.
     pub(crate) fn client_handles(&self) -> Vec<u32> {
         let mut handles: Vec<u32> = self.clients.values().copied().collect();
         handles.sort_unstable();
@@ -303,6 +318,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     // Closing
 
+    /// End a connection with an error, unless it has already ended.
     pub(crate) fn refuse(&mut self, handle: u32, refusal: Refusal, now: u64) {
         self.refuse_naming(handle, refusal, Vec::new(), now);
     }
@@ -340,6 +356,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.eof(handle, now);
     }
 
+    /// Stop taking a connection's input. `finish_endings` adds its last frame later.
     pub(crate) fn end(
         &mut self,
         handle: u32,
@@ -385,7 +402,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Copy the table's replies to their connections, and call `answered` for each of those.
     pub(crate) fn deliver_replies(&mut self, mut answered: impl FnMut(&mut Connection<S>)) {
         // The table lists the connections that sent requests first, and then those that got a key
-        // from them. Starting at the end sends a grant before the reply to the release that caused it.
+        // from them. Starting at the end sends a grant before the reply to the release that caused
+        // it.
         let table = self.mode.table();
         for link in table
             .dirty
@@ -394,17 +412,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
             .map(|&link| &table.links[link])
             .filter(|link| !link.out.is_empty())
         {
+            // The lower half of a connection's number is its handle, which may have been reused.
             let handle = link.number as u32;
-            if self
-                .connections
-                .get(handle)
-                .is_some_and(|it| it.number == link.number && !it.has_said_all())
-            {
+            if self.connections.get(handle).is_some_and(|connection| {
+                connection.number == link.number && !connection.has_said_all()
+            }) {
                 let connection = &mut self.connections[handle];
                 connection.out.extend_from_slice(&link.out);
                 answered(connection);
-                if !std::mem::replace(&mut connection.has_news, true) {
-                    self.with_news.push_back(handle);
+                if !connection.is_dirty {
+                    connection.is_dirty = true;
+                    self.dirty.push_back(handle);
                 }
             }
         }
@@ -449,19 +467,22 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     /// Have `next_with_news` return this connection.
     pub fn announce(&mut self, handle: u32) {
-        if !std::mem::replace(&mut self.connections[handle].has_news, true) {
-            self.with_news.push_back(handle);
+        let connection = &mut self.connections[handle];
+        if !connection.is_dirty {
+            connection.is_dirty = true;
+            self.dirty.push_back(handle);
         }
     }
 
     /// Return the handle of a connection that has new output or a new state.
     pub fn next_with_news(&mut self) -> Option<u32> {
-        let handle = self.with_news.pop_front()?;
-        self.connections[handle].has_news = false;
+        let handle = self.dirty.pop_front()?;
+        self.connections[handle].is_dirty = false;
         Some(handle)
     }
 
-    /// Record that the socket took this much output, and whether it has to wait before it takes more.
+    /// Record that the socket took this much output, and whether it has to wait before it takes
+    /// more.
     pub fn wrote(&mut self, handle: u32, bytes: usize, is_blocked: bool, now: u64) {
         self.counters.sent_bytes += bytes as u64;
         let connection = &mut self.connections[handle];
@@ -471,10 +492,12 @@ impl<S, M: Mode> Dispatcher<S, M> {
             self.buffers.recount(connection);
         }
         if connection.state == State::Open && unsent > self.limits.unsent_bytes {
-            (connection.state, connection.heard_ns) = (State::Paused, now);
+            connection.state = State::Paused;
+            connection.heard_ns = now;
             self.set_timer(handle, now + ns(SLOW_READER_TIMEOUT_MS));
         } else if connection.state == State::Paused && unsent <= self.limits.unsent_bytes / 4 {
-            (connection.state, connection.heard_ns) = (State::Open, now);
+            connection.state = State::Open;
+            connection.heard_ns = now;
             self.set_timer(handle, now + self.silence_ns());
         }
     }
@@ -495,8 +518,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.timers.first().map_or(NEVER, |&(due_ns, _)| due_ns)
     }
 
-    /// Extend the connections' timeouts by a time in which the server couldn't run. Each timer finds its
-    /// new deadline when it fires. Leases and waits are unaffected.
+    /// Extend the connections' timeouts by a time in which the server couldn't run. Each timer
+    /// finds its new deadline when it fires. Leases and waits are unaffected.
     #[cold]
     pub fn discount_stall(&mut self, stall_ns: u64, now: u64) {
         for &(_, handle) in &self.timers {
@@ -571,14 +594,16 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 "mac matches none of the server's secrets".into(),
             ),
             State::Paused => {
-                let (limit, seconds) = (self.limits.unsent_bytes, SLOW_READER_TIMEOUT_MS / 1000);
+                let limit = self.limits.unsent_bytes;
+                let seconds = SLOW_READER_TIMEOUT_MS / 1000;
                 (
                     ERROR_SLOW_READER,
                     format!("more than {limit} bytes were not read for {seconds} s"),
                 )
             }
             State::Open => {
-                let (silent_s, keepalive_s) = (self.silence_ns() / SECOND, self.limits.keepalive_s);
+                let silent_s = self.silence_ns() / SECOND;
+                let keepalive_s = self.limits.keepalive_s;
                 (
                     ERROR_IDLE_TIMEOUT,
                     format!("nothing received for {silent_s} s; send a ping every {keepalive_s} s"),

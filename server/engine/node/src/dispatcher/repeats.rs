@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, Hash};
 use crate::logger::{Fields, Value};
 use crate::SECOND;
 
+/// For this long, a line about the same subject is a repeat, unless the hold has doubled.
 const WINDOW_NS: u64 = 60 * SECOND;
 /// More lines than the rate limits of both events allow in one window.
 const REMEMBERED_MAX: usize = 512;
@@ -13,12 +14,14 @@ const REMEMBERED_MAX: usize = 512;
 struct Line {
     logged_ns: u64,
     held_ns: u64,
+    /// How many lines have been dropped since this one.
     repeats: u64,
 }
 
 #[derive(Default)]
 pub(super) struct Repeats {
-    /// The last line about each subject. Only the subject's hash is stored, because a set's keys can be large.
+    /// The last line about each subject. Only the subject's hash is stored, because a set's keys
+    /// can be large.
     lines: HashMap<u64, Line>,
 }
 

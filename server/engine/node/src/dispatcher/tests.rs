@@ -8,8 +8,8 @@ use crate::frames::SHARING_PROTOCOL;
 const HANDLE: u32 = 0;
 const STALL_NS: u64 = 100 * SECOND;
 
-/// Return a dispatcher whose one connection entered `state` at time 0, and that state's timeout. The
-/// socket is just the answer of `has_input`.
+/// Return a dispatcher whose one connection entered `state` at time 0, and that state's timeout.
+/// The socket is just the answer of `has_input`.
 fn dispatcher_with(state: State) -> (MemoryDispatcher<bool>, u64) {
     let mut dispatcher = Dispatcher::new(Limits::default(), Vec::new(), Logger::silent(), 1, 0);
     dispatcher.has_input = |&has_input| has_input;

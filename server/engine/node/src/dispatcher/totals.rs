@@ -18,7 +18,8 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Return a table's counters, less a baseline. The result wraps, so that it can be a negative baseline.
+    /// Return a table's counters, less a baseline. The result wraps, so that it can be a negative
+    /// baseline.
     pub fn since(table: &Table, baseline: &Totals) -> Self {
         let counts = &table.counts;
         Totals {

@@ -10,6 +10,7 @@ use super::{Dispatcher, Mode};
 /// Above this number of tickets or waiters, only an evenly spread sample is counted.
 const SAMPLE: usize = 256;
 
+/// An amount for each secret's name.
 type Usage<'a> = BTreeMap<&'a str, usize>;
 
 fn step_for(items: usize) -> usize {
@@ -17,7 +18,8 @@ fn step_for(items: usize) -> usize {
 }
 
 impl<S, M: Mode> Dispatcher<S, M> {
-    /// Return the number of connected clients for each secret. A server without secrets has no entry.
+    /// Return the number of connected clients for each secret. A server without secrets has no
+    /// entry.
     pub fn connections_by_secret(&self) -> Usage<'_> {
         let named = self.secrets.iter().filter(|secret| !secret.name.is_empty());
         let mut usage: Usage = named.map(|secret| (secret.name.as_str(), 0)).collect();
@@ -36,19 +38,21 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.connection_of(client)?.secret_name()
     }
 
-    /// Return the secret that uses the most of a resource, and how much, if there are several secrets.
+    /// Return the secret that uses the most of a resource, and how much, if there are several
+    /// secrets.
     pub(super) fn top_user(&self, resource: &str) -> Option<(&str, usize)> {
         let usage = match resource {
             _ if self.secrets.len() < 2 => return None,
             "connections" => self.connections_by_secret(),
             "held_keys" => {
                 let step = step_for(self.table().tickets.len());
-                self.count(
-                    self.table()
-                        .tickets
-                        .sample(step)
-                        .map(|it| (it.client, &it.keys, step * it.keys.cells().len())),
-                )
+                self.count(self.table().tickets.sample(step).map(|ticket| {
+                    (
+                        ticket.client,
+                        &ticket.keys,
+                        step * ticket.keys.cells().len(),
+                    )
+                }))
             }
             "waiters" => self.count_waiters(|_| true),
             "waiters_per_key" => self.count_longest_queue()?,
@@ -66,8 +70,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
             self.table()
                 .waiters
                 .sample(step)
-                .filter(|it| counts(&it.keys))
-                .map(|it| (it.client, &it.keys, step)),
+                .filter(|waiter| counts(&waiter.keys))
+                .map(|waiter| (waiter.client, &waiter.keys, step)),
         )
     }
 
@@ -87,11 +91,12 @@ impl<S, M: Mode> Dispatcher<S, M> {
             .attached_after(0)
             .step_by(step)
             .map(|waiter| &table.waiters[waiter]);
-        Some(self.count(waiters.map(|it| (it.client, &it.keys, step))))
+        Some(self.count(waiters.map(|waiter| (waiter.client, &waiter.keys, step))))
     }
 
-    /// Add up items, each given with its client, its keys and its weight. If the client isn't connected,
-    /// the item belongs to the secret with the longest prefix that matches its first key.
+    /// Add up items, each given with its client, its keys and its weight. If the client isn't
+    /// connected, the item belongs to the secret with the longest prefix that matches its first
+    /// key.
     fn count<'a>(&self, items: impl Iterator<Item = (u64, &'a Names, usize)>) -> Usage<'_> {
         let mut usage = Usage::new();
         for (client, keys, weight) in items {
@@ -100,7 +105,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 let prefixes = self
                     .secrets
                     .iter()
-                    .filter_map(|it| Some((it.prefix.as_ref()?, it.name.as_str())));
+                    .filter_map(|secret| Some((secret.prefix.as_ref()?, secret.name.as_str())));
                 let matching =
                     prefixes.filter(|(prefix, _)| !prefix.is_empty() && key.starts_with(prefix));
                 matching

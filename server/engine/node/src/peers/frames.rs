@@ -68,6 +68,7 @@ pub struct FrameReader {
     /// The highest frame length. It can be raised between two frames.
     pub bytes_max: usize,
     data: Vec<u8>,
+    /// How many bytes at the start of `data` have been returned as frames.
     at: usize,
 }
 
@@ -83,7 +84,8 @@ impl Default for FrameReader {
 
 impl FrameReader {
     pub fn feed(&mut self, data: &[u8]) {
-        self.data.drain(..std::mem::take(&mut self.at));
+        self.data.drain(..self.at);
+        self.at = 0;
         if self.data.is_empty() {
             self.data.shrink_to(KEPT_BYTES);
         }
@@ -152,61 +154,72 @@ impl Put for Vec<u8> {
     }
 }
 
-/// Add a message's frame to `out`. The payloads of an `Append` must be in memory, and an `InstallSnapshot`
-/// needs `encode_snapshot`.
+/// Add a message's frame to `out`. The payloads of an `Append` must be in memory, and an
+/// `InstallSnapshot` needs `encode_snapshot`.
 pub fn encode(out: &mut Vec<u8>, message: &Message) {
     let term = message.term;
     match &message.body {
-        Body::Append(it) => put_with(out, FRAME_APPEND, |out| {
-            out.numbers(&[term, it.prev_index, it.prev_term, it.commit, it.round]);
-            out.bytes(&(it.entries.len() as u32).to_be_bytes());
+        Body::Append(append) => put_with(out, FRAME_APPEND, |out| {
+            out.numbers(&[
+                term,
+                append.prev_index,
+                append.prev_term,
+                append.commit,
+                append.round,
+            ]);
+            out.bytes(&(append.entries.len() as u32).to_be_bytes());
             for Entry {
                 term,
                 kind,
                 stamp,
                 payload,
                 ..
-            } in &it.entries
+            } in &append.entries
             {
                 out.numbers(&[*term]).bytes(&[*kind]).numbers(&[*stamp]);
                 out.bytes(&(payload.length() as u32).to_be_bytes())
                     .bytes(payload.bytes());
             }
         }),
-        Body::AppendReply(it) => put_with(out, FRAME_APPEND_REPLY, |out| {
-            out.numbers(&[term]).flag(it.accepted).numbers(&[
-                it.index,
-                it.hint_index,
-                it.hint_term,
-                it.round,
+        Body::AppendReply(reply) => put_with(out, FRAME_APPEND_REPLY, |out| {
+            out.numbers(&[term]).flag(reply.accepted).numbers(&[
+                reply.index,
+                reply.hint_index,
+                reply.hint_term,
+                reply.round,
             ]);
         }),
-        Body::Heartbeat(it) => put_with(out, FRAME_HEARTBEAT, |out| {
-            _ = out.numbers(&[term, it.commit, it.round])
+        Body::Heartbeat(heartbeat) => put_with(out, FRAME_HEARTBEAT, |out| {
+            _ = out.numbers(&[term, heartbeat.commit, heartbeat.round])
         }),
-        Body::HeartbeatReply(it) => put_with(out, FRAME_HEARTBEAT_REPLY, |out| {
-            out.numbers(&[term, it.round]);
-            if let Some(received) = it.received {
-                out.numbers(&[received]).flag(it.has_given_way);
-                if it.extra_ms > 0 {
-                    out.flag(it.is_receiving).extend(it.extra_ms.to_be_bytes());
-                } else {
-                    out.extend(it.is_receiving.then_some(1));
+        Body::HeartbeatReply(reply) => put_with(out, FRAME_HEARTBEAT_REPLY, |out| {
+            out.numbers(&[term, reply.round]);
+            if let Some(received) = reply.received {
+                out.numbers(&[received]).flag(reply.has_given_way);
+                // Older releases reject the last two fields, so they are sent only if needed.
+                // `extra_ms` is the timeout extension: how much longer than usual the sender
+                // will neither vote nor campaign.
+                if reply.extra_ms > 0 {
+                    out.flag(reply.is_receiving)
+                        .extend(reply.extra_ms.to_be_bytes());
+                } else if reply.is_receiving {
+                    out.flag(true);
                 }
             }
         }),
-        Body::VoteRequest(it) => put_with(out, FRAME_VOTE_REQUEST, |out| {
+        Body::VoteRequest(request) => put_with(out, FRAME_VOTE_REQUEST, |out| {
             out.numbers(&[term])
-                .flag(it.pre)
-                .numbers(&[it.last_index, it.last_term])
-                .flag(it.transfer);
+                .flag(request.pre)
+                .numbers(&[request.last_index, request.last_term])
+                .flag(request.transfer);
         }),
-        Body::VoteReply(it) => put_with(out, FRAME_VOTE_REPLY, |out| {
-            out.numbers(&[term, it.campaign])
-                .flag(it.pre)
-                .flag(it.granted);
+        Body::VoteReply(reply) => put_with(out, FRAME_VOTE_REPLY, |out| {
+            out.numbers(&[term, reply.campaign])
+                .flag(reply.pre)
+                .flag(reply.granted);
         }),
         Body::TimeoutNow => put(out, FRAME_TIMEOUT_NOW, &[&term.to_be_bytes()]),
+        // This travels as the body of a ping, which older releases ignore.
         Body::Reverted => put(out, FRAME_PING, &[&term.to_be_bytes()]),
         Body::InstallSnapshot(_) => unreachable!("a snapshot is sent with its file"),
     }
@@ -223,14 +236,12 @@ pub fn encode_found(out: &mut Vec<u8>, Found { entry, .. }: &Found) {
 
 /// Add the frame that starts the transfer of a snapshot, whose file has `size` bytes.
 pub fn encode_snapshot(out: &mut Vec<u8>, term: u64, offer: &InstallSnapshot, size: u64) {
-    let (
-        meta,
-        Configuration {
-            cluster_id,
-            members,
-            slots,
-        },
-    ) = (&offer.snapshot, &offer.snapshot.configuration);
+    let meta = &offer.snapshot;
+    let Configuration {
+        cluster_id,
+        members,
+        slots,
+    } = &meta.configuration;
     put_with(out, FRAME_SNAPSHOT, |out| {
         out.numbers(&[term, offer.round, size, meta.index, meta.term, meta.stamp]);
         out.bytes(&[cluster_id.len(), *slots, members.len()].map(|count| count as u8));
@@ -243,7 +254,7 @@ pub fn encode_snapshot(out: &mut Vec<u8>, term: u64, offer: &InstallSnapshot, si
 /// Decode a frame from `sender`.
 pub fn decode(Frame { kind, body }: Frame, sender: u64, to: u64) -> Result<Decoded, BadFrame> {
     let mut fields = Fields(body);
-    let message = |(term, body)| Message {
+    let message = |term, body| Message {
         sender,
         to,
         term,
@@ -253,13 +264,13 @@ pub fn decode(Frame { kind, body }: Frame, sender: u64, to: u64) -> Result<Decod
         FRAME_FOUND => {
             decode_found(&mut fields).map(|entry| Decoded::Found(Found { sender, to, entry }))
         }
-        FRAME_SNAPSHOT => {
-            decode_snapshot(&mut fields).map(|(it, size)| Decoded::Incoming(message(it), size))
-        }
+        FRAME_SNAPSHOT => decode_snapshot(&mut fields).map(|(term, offer, size)| {
+            Decoded::Incoming(message(term, Body::InstallSnapshot(offer)), size)
+        }),
         FRAME_PING | FRAME_APPEND..=FRAME_TIMEOUT_NOW => fields
             .u64()
             .zip(decode_body(kind, &mut fields))
-            .map(|it| Decoded::Raft(message(it))),
+            .map(|(term, body)| Decoded::Raft(message(term, body))),
         _ => return Err(BadFrame(format!("unknown kind of frame: {kind}"))),
     };
     let problem = match decoded {
@@ -273,62 +284,70 @@ pub fn decode(Frame { kind, body }: Frame, sender: u64, to: u64) -> Result<Decod
 }
 
 /// Decode what follows the term.
-fn decode_body(kind: u8, it: &mut Fields) -> Option<Body> {
+fn decode_body(kind: u8, fields: &mut Fields) -> Option<Body> {
     Some(match kind {
-        FRAME_APPEND => Body::Append(decode_append(it)?),
+        FRAME_APPEND => Body::Append(decode_append(fields)?),
         FRAME_APPEND_REPLY => Body::AppendReply(AppendReply {
-            accepted: it.bool()?,
-            index: it.u64()?,
-            hint_index: it.u64()?,
-            hint_term: it.u64()?,
-            round: it.u64()?,
+            accepted: fields.bool()?,
+            index: fields.u64()?,
+            hint_index: fields.u64()?,
+            hint_term: fields.u64()?,
+            round: fields.u64()?,
         }),
         FRAME_HEARTBEAT => Body::Heartbeat(Heartbeat {
-            commit: it.u64()?,
-            round: it.u64()?,
+            commit: fields.u64()?,
+            round: fields.u64()?,
         }),
         FRAME_HEARTBEAT_REPLY => {
             let mut reply = HeartbeatReply {
-                round: it.u64()?,
+                round: fields.u64()?,
                 ..HeartbeatReply::default()
             };
-            if !it.0.is_empty() {
-                (reply.received, reply.has_given_way) = (Some(it.u64()?), it.bool()?);
-                reply.is_receiving = it.bool().unwrap_or(false);
-                if !it.0.is_empty() {
-                    reply.extra_ms = it.u16()?;
+            if !fields.0.is_empty() {
+                reply.received = Some(fields.u64()?);
+                reply.has_given_way = fields.bool()?;
+                reply.is_receiving = fields.bool().unwrap_or(false);
+                if !fields.0.is_empty() {
+                    reply.extra_ms = fields.u16()?;
                 }
             }
             Body::HeartbeatReply(reply)
         }
         FRAME_VOTE_REQUEST => Body::VoteRequest(VoteRequest {
-            pre: it.bool()?,
-            last_index: it.u64()?,
-            last_term: it.u64()?,
-            transfer: it.bool()?,
+            pre: fields.bool()?,
+            last_index: fields.u64()?,
+            last_term: fields.u64()?,
+            transfer: fields.bool()?,
         }),
         FRAME_VOTE_REPLY => Body::VoteReply(VoteReply {
-            campaign: it.u64()?,
-            pre: it.bool()?,
-            granted: it.bool()?,
+            campaign: fields.u64()?,
+            pre: fields.bool()?,
+            granted: fields.bool()?,
         }),
         FRAME_TIMEOUT_NOW => Body::TimeoutNow,
+        // Only a ping with a body is left.
         _ => Body::Reverted,
     })
 }
 
-fn decode_append(it: &mut Fields) -> Option<Append> {
-    let (prev_index, prev_term, commit, round, count) =
-        (it.u64()?, it.u64()?, it.u64()?, it.u64()?, it.u32()?);
+fn decode_append(fields: &mut Fields) -> Option<Append> {
+    let prev_index = fields.u64()?;
+    let prev_term = fields.u64()?;
+    let commit = fields.u64()?;
+    let round = fields.u64()?;
+    let count = fields.u32()?;
     let entry = |place: u32| {
-        let (term, kind, stamp, length) = (it.u64()?, it.u8()?, it.u64()?, it.size()?);
+        let term = fields.u64()?;
+        let kind = fields.u8()?;
+        let stamp = fields.u64()?;
+        let length = fields.size()?;
         let index = prev_index.checked_add(u64::from(place) + 1)?;
         Some(Entry {
             index,
             term,
             kind,
             stamp,
-            payload: it.take(length)?.to_vec().into(),
+            payload: fields.take(length)?.to_vec().into(),
         })
     };
     Some(Append {
@@ -340,26 +359,34 @@ fn decode_append(it: &mut Fields) -> Option<Append> {
     })
 }
 
-fn decode_found(it: &mut Fields) -> Option<Entry> {
-    let (index, term, kind, stamp) = (it.u64()?, it.u64()?, it.u8()?, it.u64()?);
+fn decode_found(fields: &mut Fields) -> Option<Entry> {
+    let index = fields.u64()?;
+    let term = fields.u64()?;
+    let kind = fields.u8()?;
+    let stamp = fields.u64()?;
     Some(Entry {
         index,
         term,
         kind,
         stamp,
-        payload: std::mem::take(&mut it.0).to_vec().into(),
+        payload: std::mem::take(&mut fields.0).to_vec().into(),
     })
 }
 
-fn decode_snapshot(it: &mut Fields) -> Option<((u64, Body), u64)> {
-    let (leader_term, round, size) = (it.u64()?, it.u64()?, it.u64()?);
-    let (index, term, stamp) = (it.u64()?, it.u64()?, it.u64()?);
-    let [id_bytes, slots, count] = it.array()?.map(usize::from);
-    let cluster_id = it
+/// Return the leader's term, its offer, and the size of the snapshot's file.
+fn decode_snapshot(fields: &mut Fields) -> Option<(u64, InstallSnapshot, u64)> {
+    let leader_term = fields.u64()?;
+    let round = fields.u64()?;
+    let size = fields.u64()?;
+    let index = fields.u64()?;
+    let term = fields.u64()?;
+    let stamp = fields.u64()?;
+    let [id_bytes, slots, count] = fields.array()?.map(usize::from);
+    let cluster_id = fields
         .take(id_bytes)
         .filter(|id| matches!(id.len(), 0 | CLUSTER_ID_BYTES))?
         .into();
-    let members = decode_members(it.take(count * MEMBER_HEAD_BYTES)?);
+    let members = decode_members(fields.take(count * MEMBER_HEAD_BYTES)?);
     let snapshot = Snapshot {
         index,
         term,
@@ -370,11 +397,5 @@ fn decode_snapshot(it: &mut Fields) -> Option<((u64, Body), u64)> {
             slots,
         },
     };
-    Some((
-        (
-            leader_term,
-            Body::InstallSnapshot(InstallSnapshot { snapshot, round }),
-        ),
-        size,
-    ))
+    Some((leader_term, InstallSnapshot { snapshot, round }, size))
 }

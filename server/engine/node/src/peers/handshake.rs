@@ -1,6 +1,12 @@
-//! The handshake between two nodes. spec/FORMATS.md describes its frames and macs.
+//! The handshake between two nodes. It has three exchanges, each begun by the dialer:
 //!
-//! The dialled node checks first, so the dialer never takes a rejected connection for established.
+//! 1. Hellos, with nonces.
+//! 2. Proofs of the cluster secret: MACs over the sender's role and both hellos.
+//! 3. Proofs that also carry and cover the sender's *card*, which says who it is. So a node reveals
+//!    its identity only to a peer that knows the secret.
+//!
+//! The listener checks first, so the dialer never takes a rejected connection for established.
+//! spec/FORMATS.md describes the frames.
 
 use ring::hmac;
 
@@ -18,13 +24,15 @@ pub struct Handshake {
     pub peer: Option<Card>,
     /// Once the peer has proved that it knows a secret, only that one is left.
     secrets: Vec<Vec<u8>>,
+    /// Whether the peer's first proof was right, so that its next one must carry its card.
     is_proven: bool,
     /// Both hellos, or nothing until the peer's has arrived.
     transcript: Vec<u8>,
 }
 
 impl Handshake {
-    /// Start as the dialer if `own` has a wanted slot. The dialer authenticates with the first secret.
+    /// Start as the dialer if `own` has a wanted slot. The dialer authenticates with the first
+    /// secret.
     pub fn new(opening: Opening, own: Card, secrets: Vec<Vec<u8>>) -> Self {
         Handshake {
             opening,
@@ -73,10 +81,11 @@ impl Handshake {
     }
 
     fn on_hello(&mut self, body: &[u8]) -> Result<Vec<u8>, PeerRefused> {
-        let (Opening { channel, pair, .. }, theirs) =
-            (Opening::decode(body)?, frame(FRAME_HELLO, &[body]));
+        let Opening { channel, pair, .. } = Opening::decode(body)?;
+        let theirs = frame(FRAME_HELLO, &[body]);
         if !self.is_dialer() {
-            (self.opening.channel, self.opening.pair) = (channel, pair);
+            self.opening.channel = channel;
+            self.opening.pair = pair;
             self.transcript = [theirs, self.hello()].concat();
             return Ok(self.hello());
         }
@@ -90,7 +99,8 @@ impl Handshake {
     }
 
     fn on_proof(&mut self, body: &[u8]) -> Result<Vec<u8>, PeerRefused> {
-        let ((mac, card), is_dialer) = (body.split_at(MAC_BYTES.min(body.len())), self.is_dialer());
+        let (mac, card) = body.split_at(MAC_BYTES.min(body.len()));
+        let is_dialer = self.is_dialer();
         // The listener accepts any of its secrets, and replies with the one that matched.
         let candidates = &self.secrets[..if is_dialer { 1 } else { self.secrets.len() }];
         let covered = self.covered(card, !is_dialer);
@@ -100,7 +110,8 @@ impl Handshake {
         else {
             return Err(PeerRefused::told("wrong_secret", SECRETS_DIFFER.into()));
         };
-        if !std::mem::replace(&mut self.is_proven, true) {
+        if !self.is_proven {
+            self.is_proven = true;
             self.secrets = vec![secret.clone()];
             return Ok(self.prove(&if is_dialer {
                 self.own.encode()
@@ -113,7 +124,8 @@ impl Handshake {
         } else {
             self.prove(&self.own.encode())
         };
-        match self.own.refusal(self.peer.insert(Card::decode(card)?)) {
+        let peer = self.peer.insert(Card::decode(card)?);
+        match self.own.refusal(peer) {
             // The peer gets this node's identity too, so that it can detect the same mismatch.
             Some(refused) => Err(PeerRefused {
                 last_bytes: [answer, refused.last_bytes].concat(),
@@ -131,6 +143,7 @@ impl Handshake {
         frame(FRAME_PROOF, &[mac.as_ref(), card])
     }
 
+    /// Return the input of a MAC. It names the sender's role, so that a proof can't be reflected.
     fn covered(&self, card: &[u8], is_dialer: bool) -> Vec<u8> {
         [
             if is_dialer {

@@ -32,6 +32,7 @@ impl PeerRefused {
         }
     }
 
+    /// Return a silent refusal, for a connection that doesn't follow the peer protocol.
     pub fn no_peer(text: &str) -> Self {
         PeerRefused {
             reason: "no_peer",
@@ -57,6 +58,7 @@ impl PeerRefused {
 /// The contents of a `hello` frame, which doesn't reveal a node's identity.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Opening {
+    /// What the connection is for: `CHANNEL_CONTROL`, `CHANNEL_BULK` or `CHANNEL_RELAY`.
     pub channel: u8,
     /// A random id that the dialer gives both connections to a peer.
     pub pair: u64,
@@ -106,20 +108,24 @@ impl Opening {
     }
 }
 
-/// A node's identity, which only an authenticated peer may see.
+/// A node's description of itself, like a business card, which only an authenticated peer may see.
+/// An older release's card ends before some of the optional fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Card {
     /// The part that the receiving node needs.
     pub hello: PeerHello,
     /// Random for each process, to tell a restart from a second process on a copy of the directory.
     pub run: u64,
+    /// The size of the node's cluster.
     pub slots: u8,
     /// The slot that a dialer expects to reach, or `ANY_SLOT`.
     pub wanted_slot: u8,
+    /// The node's `host:port` for HTTP, or empty.
     pub console_address: Vec<u8>,
     /// Whether the node listens for version 3 clients, or None if its release doesn't say.
     pub serves_version_3: Option<bool>,
-    /// What the node asks of its clients, 0 if it rules relays out, or None if it is older.
+    /// What the node asks of its clients: 1 for a secret, 2 for TLS too, and 3 for a certificate as
+    /// well. It is 0 if the node rules relays out, and None if its release doesn't say.
     pub protection: Option<u8>,
 }
 
@@ -183,7 +189,8 @@ impl Card {
     }
 
     fn read(fields: &mut Fields) -> Option<Self> {
-        let (node_id, run) = (fields.u64()?, fields.u64()?);
+        let node_id = fields.u64()?;
+        let run = fields.u64()?;
         let [slot, slots, wanted_slot, is_empty, low, high, id_bytes, address_bytes] =
             fields.array()?;
         let cluster_id = fields
@@ -197,7 +204,8 @@ impl Card {
         let extras = read_extras(fields);
         let serves_version_3 = extras.as_ref().and_then(|_| fields.bool());
         let protection = serves_version_3.and_then(|_| fields.u8());
-        let (is_empty, versions) = (is_empty != 0, (low, high));
+        let is_empty = is_empty != 0;
+        let versions = (low, high);
         let hello = PeerHello {
             node_id,
             slot,
@@ -220,8 +228,8 @@ impl Card {
 
     /// Return why this node and a peer can't be in the same cluster.
     pub fn refusal(&self, peer: &Card) -> Option<PeerRefused> {
-        // Another cluster is reported even if its size or version differs, because it may be the one that
-        // this node's cluster was restored from.
+        // Another cluster is reported even if its size or version differs, because it may be the
+        // one that this node's cluster was restored from.
         let (reason, text) =
             other_cluster(&self.hello, &peer.hello).or_else(|| mismatch(self, peer))?;
         Some(PeerRefused::told(reason, text))
@@ -229,7 +237,8 @@ impl Card {
 }
 
 fn read_extras(fields: &mut Fields) -> Option<CardExtras> {
-    let (restart_grace_ms, succession) = (fields.u32()?.into(), Succession::decode(fields.0).ok()?);
+    let restart_grace_ms = fields.u32()?.into();
+    let succession = Succession::decode(fields.0).ok()?;
     fields.take(succession.encode().len())?;
     Some(CardExtras {
         restart_grace_ms,
@@ -252,8 +261,11 @@ fn other_cluster(own: &PeerHello, peer: &PeerHello) -> Option<(&'static str, Str
     })
 }
 
+/// Return a refusal's reason and text if the nodes' sizes, slots, ids or versions conflict.
 fn mismatch(own: &Card, peer: &Card) -> Option<(&'static str, String)> {
-    let (ours, theirs, slots) = (&own.hello, &peer.hello, own.slots);
+    let ours = &own.hello;
+    let theirs = &peer.hello;
+    let slots = own.slots;
     if peer.slots != slots {
         return Some((
             "other_size",
@@ -301,13 +313,22 @@ fn mismatch(own: &Card, peer: &Card) -> Option<(&'static str, String)> {
     })
 }
 
+// A TLS record begins with its type and its version.
+const TLS_ALERT: u8 = 0x15;
+const TLS_HANDSHAKE: u8 = 0x16;
+const TLS_MAJOR_VERSION: u8 = 0x03;
+
 const NOT_A_NODE: &str = "the connection doesn't come from a node";
 
 /// Return why a connection's first bytes can't have come from a node like this one.
 pub fn wrong_protocol(data: &[u8]) -> Option<&'static str> {
     match data {
-        [0x16, 0x03, ..] => Some("the peer uses TLS, but this node has no --peer-tls-cert"),
-        [0x15, 0x03, ..] => Some("the peer requires TLS, but this node has no --peer-tls-cert"),
+        [TLS_HANDSHAKE, TLS_MAJOR_VERSION, ..] => {
+            Some("the peer uses TLS, but this node has no --peer-tls-cert")
+        }
+        [TLS_ALERT, TLS_MAJOR_VERSION, ..] => {
+            Some("the peer requires TLS, but this node has no --peer-tls-cert")
+        }
         [_, ..] if data.iter().take(3).all(u8::is_ascii_alphabetic) => Some(NOT_A_NODE),
         _ => None,
     }

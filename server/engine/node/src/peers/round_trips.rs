@@ -6,11 +6,13 @@ use super::frames::{put, BadFrame, Frame};
 use crate::fields::Fields;
 use crate::formats_gen::{ECHO_HEAD_BYTES, FRAME_ECHO, FRAME_ECHO_REPLY};
 
+/// How many round trips are remembered. `RoundTrip::ns` is None until there are that many.
 const SAMPLES: usize = 5;
 
 /// The echoes between this node and one peer.
 #[derive(Default)]
 pub struct RoundTrip {
+    /// The latest round trips, newest first.
     samples_ns: VecDeque<u64>,
     /// The round trip between the peer and its nearest majority, or 0 if it is unknown.
     pub peer_to_majority_ns: u64,
@@ -26,7 +28,8 @@ impl RoundTrip {
             .filter(|_| self.samples_ns.len() == SAMPLES)
     }
 
-    /// The shorter of the last two round trips, which shows a change sooner than `ns`. The extra comes from these.
+    /// The shorter of the last two round trips, which shows a change sooner than `ns`. A node
+    /// derives its timeout extension (`extra_ms`) from these.
     pub fn lately_ns(&self) -> Option<u64> {
         Some(*self.samples_ns.front()?.min(self.samples_ns.get(1)?))
     }
@@ -72,8 +75,10 @@ impl RoundTrip {
 /// Return the time in which a majority answers a node, or 0 if too few peers are measured.
 pub fn of_majority(mut round_trips_ns: Vec<u64>, slots: usize) -> u64 {
     round_trips_ns.sort_unstable();
-    (slots / 2)
-        .checked_sub(1)
-        .and_then(|place| round_trips_ns.get(place).copied())
-        .unwrap_or(0)
+    // The node itself completes the quorum.
+    let peers_needed = slots / 2;
+    if peers_needed == 0 {
+        return 0;
+    }
+    round_trips_ns.get(peers_needed - 1).copied().unwrap_or(0)
 }

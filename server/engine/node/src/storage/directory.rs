@@ -32,7 +32,8 @@ impl From<io::Error> for OpenError {
 }
 
 impl OpenError {
-    /// Return the error for a directory that has lost something. `problem` is a sentence without its end.
+    /// Return the error for a directory that has lost something. `problem` is a sentence without
+    /// its end.
     pub fn lost(problem: String) -> Self {
         OpenError::Unusable(format!("{problem}. {}", rejoin()))
     }
@@ -45,8 +46,9 @@ pub fn rejoin() -> String {
     )
 }
 
-/// A directory. After a power failure, any sector written since the last `sync` may be intact, lost or
-/// damaged, and any change of names since the last `sync_directory` may be undone.
+/// A flat directory of files. After a power failure, any bytes changed since the last `sync` may be
+/// intact, lost or damaged, and any change of names since the last `sync_directory` may be undone.
+/// [`crate::storage`] lists what the disk must do in return.
 pub trait Directory: Send + Sync {
     /// The name to show in messages.
     fn label(&self) -> &str;
@@ -58,10 +60,12 @@ pub trait Directory: Send + Sync {
     /// Create a zero-filled, non-sparse file, replacing any existing one.
     fn create(&self, name: &str, size: usize) -> io::Result<()>;
     fn write_at(&self, name: &str, offset: usize, data: &[u8]) -> io::Result<()>;
+    /// Make a file's contents and size durable, but not its name.
     fn sync(&self, name: &str) -> io::Result<()>;
     /// An existing file named `to` is replaced atomically.
     fn rename(&self, name: &str, to: &str) -> io::Result<()>;
     fn unlink(&self, name: &str) -> io::Result<()>;
+    /// Make all creations, renames and deletions durable.
     fn sync_directory(&self) -> io::Result<()>;
 }
 

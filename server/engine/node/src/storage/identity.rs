@@ -11,10 +11,15 @@ pub const MAGIC_PREFIX: &[u8] = IDENTITY_MAGIC.split_at(IDENTITY_MAGIC.len() - 1
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Identity {
+    /// The node's id in Raft: random, and never 0. An emptied directory gets a new one, so a node
+    /// that has lost its votes can't pass for its former self.
     pub node_id: u64,
     /// The id of the cluster that this node belongs to or has contacted, or nothing.
     pub cluster_id: Vec<u8>,
+    /// Whether the directory must contain an entry or a snapshot.
     pub has_log: bool,
+    /// A random number in each group's header, which ties the log to this directory. It is never
+    /// sent to another node.
     pub log_id: u64,
 }
 
@@ -23,21 +28,18 @@ pub fn read_identity(directory: &dyn Directory) -> Result<Option<Identity>, Open
     if !directory.has(IDENTITY_FILE)? {
         return Ok(None);
     }
-    let (data, path) = (
-        directory.read(IDENTITY_FILE)?,
-        format!("{}/{IDENTITY_FILE}", directory.label()),
-    );
+    let data = directory.read(IDENTITY_FILE)?;
+    let path = format!("{}/{IDENTITY_FILE}", directory.label());
     let is_whole = without_crc(&data).is_some();
+    if is_whole && data.starts_with(MAGIC_PREFIX) && !data.starts_with(IDENTITY_MAGIC) {
+        return Err(OpenError::Unusable(format!(
+            "{path} has the format of a newer release. {KEEP_NEWER}"
+        )));
+    }
+    let has_right_size = data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES;
     let what = match data.strip_prefix(IDENTITY_MAGIC).and_then(decode) {
-        _ if is_whole && data.starts_with(MAGIC_PREFIX) && !data.starts_with(IDENTITY_MAGIC) => {
-            return Err(OpenError::Unusable(format!(
-                "{path} has the format of a newer release. {KEEP_NEWER}"
-            )));
-        }
-        Some(identity) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES && is_whole => {
-            return Ok(Some(identity))
-        }
-        Some(_) if data.len() == IDENTITY_HEAD_BYTES + CRC_BYTES => "is damaged",
+        Some(identity) if has_right_size && is_whole => return Ok(Some(identity)),
+        Some(_) if has_right_size => "is damaged",
         _ => "has a wrong format",
     };
     Err(OpenError::Unusable(format!(
@@ -47,11 +49,15 @@ pub fn read_identity(directory: &dyn Directory) -> Result<Option<Identity>, Open
 
 fn decode(data: &[u8]) -> Option<Identity> {
     let mut fields = Fields(data);
-    let (node_id, log_id, has_cluster) = (fields.u64()?, fields.u64()?, fields.bool()?);
-    let cluster_id = Some(fields.take(CLUSTER_ID_BYTES)?)
-        .filter(|_| has_cluster)
-        .unwrap_or_default()
-        .into();
+    let node_id = fields.u64()?;
+    let log_id = fields.u64()?;
+    let has_cluster = fields.bool()?;
+    let stored_id = fields.take(CLUSTER_ID_BYTES)?;
+    let cluster_id = if has_cluster {
+        stored_id.to_vec()
+    } else {
+        Vec::new()
+    };
     Some(Identity {
         node_id,
         cluster_id,

@@ -9,7 +9,7 @@ pub fn is_snapshot(name: &str) -> bool {
         .is_some_and(|(index, crc)| index.len() == 20 && crc.len() == 8 && crc.bytes().all(is_hex))
 }
 
-/// Return whether a store could have given this name to the bytes of an interrupted write.
+/// Return whether a store could have given this name to the bytes of a torn write.
 pub fn is_torn(name: &str) -> bool {
     parts(name, TORN_PREFIX)
         .is_some_and(|(segment, offset)| segment.len() >= 12 && is_decimal(offset))
@@ -19,10 +19,10 @@ pub fn is_torn(name: &str) -> bool {
 pub fn is_leftover(name: &str) -> bool {
     match name.strip_suffix(TEMPORARY_SUFFIX) {
         None => name == SPARE_FILE || is_snapshot(name),
-        Some(lasting) => {
-            [IDENTITY_FILE, REPLACED_FILE].contains(&lasting)
-                || is_snapshot(lasting)
-                || is_torn(lasting)
+        Some(final_name) => {
+            [IDENTITY_FILE, REPLACED_FILE].contains(&final_name)
+                || is_snapshot(final_name)
+                || is_torn(final_name)
         }
     }
 }

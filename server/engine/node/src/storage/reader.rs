@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::directory::Directory;
-use super::records::{decode_record, record_bytes, Mark, Place, Record};
+use super::records::{decode_record, record_bytes, Location, Mark, Record};
 use super::segment::{segment_name, Segment};
 use crate::formats_gen::{RECORD_HEAD_BYTES, SEGMENT_PREFIX};
 use crate::raft::messages::Entry;
@@ -13,51 +13,57 @@ use crate::raft::messages::Entry;
 /// Linux, macOS and the BSDs agree on this number, and `ErrorKind` has no name for it.
 const EIO: i32 = 5;
 
-/// The places of consecutive entries.
+/// Where the records of consecutive entries are on disk.
 #[derive(Default)]
-pub struct Places {
+pub struct Locations {
+    /// The index of the entry at the front of `locations`.
     first: u64,
-    places: VecDeque<Place>,
+    /// In ascending order of segment and offset.
+    locations: VecDeque<Location>,
 }
 
-impl Places {
-    /// Record an entry's place, and forget the entries that it replaces.
-    pub(super) fn put(&mut self, index: u64, place: Place) {
-        match index
-            .checked_sub(self.first)
-            .filter(|&kept| kept <= self.places.len() as u64)
-        {
-            Some(kept) => self.places.truncate(kept as usize),
-            None => {
-                *self = Places {
+impl Locations {
+    /// Record an entry's location, and forget the entries that it replaces.
+    pub(super) fn put(&mut self, index: u64, location: Location) {
+        debug_assert!(
+            self.locations.back().is_none_or(
+                |last| (last.segment, last.offset) < (location.segment, location.offset)
+            ),
+            "a new record lies after all earlier ones"
+        );
+        match index.checked_sub(self.first) {
+            Some(kept) if kept <= self.locations.len() as u64 => {
+                self.locations.truncate(kept as usize)
+            }
+            _ => {
+                *self = Locations {
                     first: index,
-                    places: VecDeque::new(),
+                    locations: VecDeque::new(),
                 }
             }
         }
-        self.places.push_back(place);
+        self.locations.push_back(location);
     }
 
     /// Forget the entries in this segment and all earlier ones.
     pub(super) fn drop_segment(&mut self, segment: u64) {
         let count = self
-            .places
-            .partition_point(|place| place.segment <= segment);
-        self.places.drain(..count);
+            .locations
+            .partition_point(|location| location.segment <= segment);
+        self.locations.drain(..count);
         self.first = self.first.saturating_add(count as u64);
     }
 
-    fn get(&self, index: u64) -> Option<Place> {
-        self.places
-            .get(usize::try_from(index.checked_sub(self.first)?).ok()?)
-            .copied()
+    fn get(&self, index: u64) -> Option<Location> {
+        let at = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        self.locations.get(at).copied()
     }
 }
 
-/// What a store shares with its readers.
+/// What a store shares with its readers. It refers only to synced data.
 pub(super) struct Contents {
     pub mark: Option<Mark>,
-    pub places: Places,
+    pub locations: Locations,
 }
 
 #[derive(Debug)]
@@ -67,6 +73,7 @@ pub enum SnapshotError {
     Io(io::Error),
 }
 
+/// A handle for reading a store from any thread. It checks each CRC again.
 #[derive(Clone)]
 pub struct Reader {
     pub(super) directory: Arc<dyn Directory>,
@@ -83,15 +90,17 @@ impl Reader {
         self.contents().mark.clone()
     }
 
-    /// Return the entries from `first` to `last` with their payloads, or as many as reach `limit_bytes`.
-    /// They must be synced. It is an error if one has been deleted or damaged.
+    /// Return the entries from `first` to `last` with their payloads, or as many as reach
+    /// `limit_bytes`. They must be synced. It is an error if one has been deleted or damaged.
     pub fn read_entries(
         &self,
         first: u64,
         last: u64,
         limit_bytes: usize,
     ) -> io::Result<Vec<Entry>> {
-        let (mut entries, mut size, mut open) = (Vec::new(), 0, None::<Segment>);
+        let mut entries = Vec::new();
+        let mut size = 0;
+        let mut open: Option<Segment> = None;
         for index in first..=last {
             let gone = || {
                 io::Error::new(
@@ -99,23 +108,23 @@ impl Reader {
                     format!("entry {index} is no longer in the log"),
                 )
             };
-            let place = self.contents().places.get(index).ok_or_else(gone)?;
-            let segment = match open
-                .take()
-                .filter(|segment| segment.number == place.segment)
-            {
-                Some(segment) => open.insert(segment),
-                None => open.insert(Segment::open(&*self.directory, place.segment)?),
+            let location = self.contents().locations.get(index).ok_or_else(gone)?;
+            let segment = match &mut open {
+                Some(segment) if segment.number == location.segment => segment,
+                _ => open.insert(Segment::open(&*self.directory, location.segment)?),
             };
-            let offset = place.offset as usize;
+            let offset = location.offset as usize;
             let length =
                 record_bytes(segment.bytes(offset, offset + RECORD_HEAD_BYTES)?).unwrap_or(0);
             let data = segment.bytes(offset, offset.saturating_add(length))?;
-            match decode_record(data, place.chain, |_, payload| payload.to_vec().into()) {
+            match decode_record(data, location.chain, |_, payload| payload.to_vec().into()) {
                 Some((Record::Entry(entry), _)) if entry.index == index => entries.push(entry),
                 _ => {
-                    let path =
-                        format!("{}/{}", self.directory.label(), segment_name(place.segment));
+                    let path = format!(
+                        "{}/{}",
+                        self.directory.label(),
+                        segment_name(location.segment)
+                    );
                     return Err(io::Error::new(
                         ErrorKind::InvalidData,
                         format!("{path} is damaged at byte {offset}"),
@@ -148,6 +157,7 @@ impl Reader {
             }
             Err(error) => return Err(SnapshotError::Io(error)),
         };
+        // The store may have replaced the snapshot, and deleted this file, during the read.
         if self.mark().as_ref() != Some(&mark) {
             return Ok(None);
         }

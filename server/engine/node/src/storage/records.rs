@@ -8,6 +8,7 @@ use crate::raft::messages::{Entry, HardState, Payload, Snapshot};
 pub const HEADER_BYTES: usize = GROUP_HEADER_HEAD_BYTES + CRC_BYTES;
 /// The bytes of an entry's record before its payload.
 pub const ENTRY_HEAD_BYTES: usize = RECORD_HEAD_BYTES + ENTRY_RECORD_HEAD_BYTES;
+/// The bytes of an entry's record apart from its payload.
 pub const ENTRY_OVERHEAD: usize = ENTRY_HEAD_BYTES + CRC_BYTES;
 pub const HARD_STATE_BYTES: usize = RECORD_HEAD_BYTES + HARD_STATE_HEAD_BYTES + CRC_BYTES;
 /// The maximum size of a `MARK` or `INSTALL` record.
@@ -17,25 +18,34 @@ pub const MARK_BYTES: usize =
 /// The header of a group of records that are written and synced together.
 #[derive(Clone, Copy)]
 pub struct Header {
+    /// With `segment` and `offset`, this makes a header valid in only one spot of one log.
     pub log_id: u64,
     pub segment: u64,
+    /// The group's number. It starts at 1, and continues across segments.
     pub group: u64,
-    /// The index of the last entry before this group.
+    /// The index of the last entry before this group, or 0 if none follows the last `Install`. It
+    /// shows how far the deleted segments reached.
     pub last_index: u64,
+    /// This header's offset in the segment, at a sector boundary.
     pub offset: usize,
-    /// Where the previous group ends, in this segment or the previous one.
+    /// Where the previous group's records end, in this segment or the previous one. After a torn
+    /// write, this is the end of the last record that was kept.
     pub previous_end: usize,
     /// The running CRC before the group's first record.
     pub chain: u32,
+    /// The size of the records in bytes, without the header and the padding.
     pub length: usize,
+    /// The size of the file, so that a truncated one is noticed.
     pub segment_bytes: usize,
 }
 
 impl Header {
+    /// The offset of the group's first record.
     pub fn begin(&self) -> usize {
         self.offset + HEADER_BYTES
     }
 
+    /// The offset after the group's last record.
     pub fn end(&self) -> usize {
         self.begin().saturating_add(self.length)
     }
@@ -60,7 +70,8 @@ impl Header {
         )
     }
 
-    /// Return the header that `data` begins with, if it is valid and belongs to this log and position.
+    /// Return the header that `data` begins with, if it is valid and belongs to this log and
+    /// position.
     pub fn decode(data: &[u8], offset: usize, log_id: u64, segment: u64) -> Option<Self> {
         let head = data
             .get(..HEADER_BYTES)
@@ -82,7 +93,7 @@ impl Header {
     }
 }
 
-/// A snapshot's metadata, along with its file's size and CRC.
+/// The log's reference to a snapshot: its Raft metadata, and its file's size and CRC.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mark {
     pub snapshot: Snapshot,
@@ -112,15 +123,19 @@ impl Mark {
 }
 
 pub enum Record {
+    /// Replaces all earlier entries with the same or a higher index.
     Entry(Entry),
+    /// The term and vote. The last one counts.
     HardState(HardState),
+    /// Names the current snapshot, and leaves the entries as they are.
     Mark(Mark),
+    /// Names a snapshot that replaces all entries before this record, as one from the leader does.
     Install(Mark),
 }
 
 /// Where an entry's record is, and the running CRC before it.
 #[derive(Clone, Copy)]
-pub struct Place {
+pub struct Location {
     pub segment: u64,
     pub offset: u32,
     pub chain: u32,
@@ -141,13 +156,15 @@ pub fn encode_closing(log_id: u64, segment: u64) -> Vec<u8> {
 
 /// Encodes one group of records and updates the running CRC.
 pub struct Encoder {
+    /// The running CRC after the last record so far.
     pub chain: u32,
     /// Room for the header, followed by the records.
     group: Vec<u8>,
 }
 
 impl Encoder {
-    /// `chain` is the running CRC after the previous record, and `buffer` is only reused.
+    /// `chain` is the running CRC after the previous record. `buffer` is a scratch buffer, whose
+    /// contents are discarded.
     pub fn new(chain: u32, mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         buffer.resize(HEADER_BYTES, 0);
@@ -182,29 +199,27 @@ impl Encoder {
     }
 
     /// `kind` is `RECORD_MARK` or `RECORD_INSTALL`.
-    pub fn mark(
-        &mut self,
-        kind: u8,
-        Mark {
-            snapshot,
-            file_bytes,
-            file_crc,
-        }: &Mark,
-    ) {
+    pub fn mark(&mut self, kind: u8, mark: &Mark) {
+        let snapshot = &mark.snapshot;
         let Configuration {
             cluster_id,
             members,
             slots,
         } = &snapshot.configuration;
-        let numbers =
-            [snapshot.index, snapshot.term, snapshot.stamp, *file_bytes].map(u64::to_be_bytes);
+        let numbers = [
+            snapshot.index,
+            snapshot.term,
+            snapshot.stamp,
+            mark.file_bytes,
+        ]
+        .map(u64::to_be_bytes);
         let counts = [*slots, cluster_id.len(), members.len()]
             .map(|count| u8::try_from(count).expect("a small cluster"));
         self.put(
             kind,
             &[
                 numbers.as_flattened(),
-                &file_crc.to_be_bytes(),
+                &mark.file_crc.to_be_bytes(),
                 &counts,
                 cluster_id,
                 &encode_members(members),
@@ -213,10 +228,8 @@ impl Encoder {
     }
 
     fn put(&mut self, kind: u8, body: &[&[u8]]) {
-        let (begin, length) = (
-            self.group.len(),
-            body.iter().map(|part| part.len()).sum::<usize>(),
-        );
+        let begin = self.group.len();
+        let length = body.iter().map(|part| part.len()).sum::<usize>();
         self.group.push(kind);
         self.group.extend(
             u32::try_from(length)
@@ -240,28 +253,32 @@ impl Encoder {
 /// Return the size of the record that `head` begins, with its running CRC.
 pub fn record_bytes(head: &[u8]) -> Option<usize> {
     let mut fields = Fields(head);
-    fields
-        .u8()
-        .and(fields.size())?
-        .checked_add(RECORD_HEAD_BYTES + CRC_BYTES)
+    let _kind = fields.u8()?;
+    let length = fields.size()?;
+    length.checked_add(RECORD_HEAD_BYTES + CRC_BYTES)
 }
 
-/// Decode a whole record, and return it with the new running CRC, or None if it is corrupt. `payload_of`
-/// gets an entry's kind and payload.
+/// Decode a whole record, and return it with the new running CRC, or None if it is corrupt.
+/// `payload_of` gets an entry's kind and payload.
 pub fn decode_record(
     data: &[u8],
     chain: u32,
     payload_of: impl Fn(u8, &[u8]) -> Payload,
 ) -> Option<(Record, u32)> {
     let (covered, stored) = data.split_last_chunk()?;
-    let chain =
-        Some(crc32(covered, chain)).filter(|&chain| chain == u32::from_be_bytes(*stored))?;
+    let chain = crc32(covered, chain);
+    if chain != u32::from_be_bytes(*stored) {
+        return None;
+    }
     let mut fields = Fields(covered);
-    let (kind, _) = (fields.u8()?, fields.size()?);
+    let kind = fields.u8()?;
+    let _length = fields.size()?;
     let record = match kind {
         RECORD_ENTRY => {
-            let (index, term, stamp, kind) =
-                (fields.u64()?, fields.u64()?, fields.u64()?, fields.u8()?);
+            let index = fields.u64()?;
+            let term = fields.u64()?;
+            let stamp = fields.u64()?;
+            let kind = fields.u8()?;
             Record::Entry(Entry {
                 index,
                 term,
@@ -271,7 +288,9 @@ pub fn decode_record(
             })
         }
         RECORD_HARD_STATE if fields.0.len() == HARD_STATE_HEAD_BYTES => {
-            let (term, has_voted, vote) = (fields.u64()?, fields.bool()?, fields.u64()?);
+            let term = fields.u64()?;
+            let has_voted = fields.bool()?;
+            let vote = fields.u64()?;
             Record::HardState(HardState {
                 term,
                 vote: has_voted.then_some(vote),
@@ -285,12 +304,17 @@ pub fn decode_record(
 }
 
 fn decode_mark(mut fields: Fields) -> Option<Mark> {
-    let (index, term, stamp) = (fields.u64()?, fields.u64()?, fields.u64()?);
-    let (file_bytes, file_crc) = (fields.u64()?, fields.u32()?);
+    let index = fields.u64()?;
+    let term = fields.u64()?;
+    let stamp = fields.u64()?;
+    let file_bytes = fields.u64()?;
+    let file_crc = fields.u32()?;
     let [slots, id_bytes, count] = fields.array()?.map(usize::from);
     let cluster_id = fields.take(id_bytes)?.into();
-    let members =
-        (fields.0.len() == count * MEMBER_HEAD_BYTES).then(|| decode_members(fields.0))?;
+    if fields.0.len() != count * MEMBER_HEAD_BYTES {
+        return None;
+    }
+    let members = decode_members(fields.0);
     let configuration = Configuration {
         cluster_id,
         members,

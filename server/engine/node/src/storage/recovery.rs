@@ -42,14 +42,14 @@ pub fn identify(
 
 /// Return the contents of the snapshot file that the log's mark names.
 pub fn marked_snapshot(directory: &dyn Directory, mark: &Mark) -> Result<Vec<u8>, OpenError> {
-    let what = match directory
-        .has(&mark.name())?
-        .then(|| directory.read(&mark.name()))
-        .transpose()?
-    {
-        Some(data) if mark.matches(&data) => return Ok(data),
-        Some(_) => "damaged",
-        None => "missing",
+    let what = if directory.has(&mark.name())? {
+        let data = directory.read(&mark.name())?;
+        if mark.matches(&data) {
+            return Ok(data);
+        }
+        "damaged"
+    } else {
+        "missing"
     };
     Err(OpenError::lost(format!(
         "{}/{}, the node's snapshot, is {what}",
@@ -64,17 +64,15 @@ pub fn restored_state(
     replay: &mut Replay,
     identity: &Identity,
 ) -> Result<Restored, OpenError> {
-    let (snapshot, label) = (
-        replay.mark.as_ref().map(|mark| mark.snapshot.clone()),
-        directory.label(),
-    );
+    let snapshot = replay.mark.as_ref().map(|mark| mark.snapshot.clone());
+    let label = directory.label();
     let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.index);
     let mut entries = std::mem::take(&mut replay.entries);
-    let first = entries
-        .first()
-        .map_or(base.max(replay.last_index).saturating_add(1), |entry| {
-            entry.index
-        });
+    let first = match entries.first() {
+        Some(entry) => entry.index,
+        // Any entries were in deleted segments, so the snapshot must cover them all.
+        None => base.max(replay.last_index).saturating_add(1),
+    };
     if first.saturating_sub(1) > base {
         return Err(OpenError::lost(format!(
             "the log in {label} begins at entry {first}, but its snapshot ends at entry {base}, so the entries \

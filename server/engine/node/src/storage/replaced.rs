@@ -17,10 +17,10 @@ pub fn read_replaced(directory: &dyn Directory) -> io::Result<Option<Result<Succ
         return Ok(None);
     }
     let data = directory.read(REPLACED_FILE)?;
-    // A file that is too short for a checksum and has only zeros is cut short, as it is in Python.
-    let body = without_crc(&data).or([0; CRC_BYTES].starts_with(&data).then_some(&[]));
-    Ok(Some(
-        body.ok_or_else(|| "its checksum doesn't match".into())
-            .and_then(Succession::decode),
-    ))
+    Ok(Some(match without_crc(&data) {
+        Some(body) => Succession::decode(body),
+        // The CRC of no bytes is 0, so a few zeros are reported as a record that is cut short.
+        None if [0; CRC_BYTES].starts_with(&data) => Succession::decode(&[]),
+        None => Err("its checksum doesn't match".into()),
+    }))
 }

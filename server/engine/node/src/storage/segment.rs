@@ -14,10 +14,13 @@ pub fn segment_name(segment: u64) -> String {
 
 pub struct Segment<'a> {
     pub number: u64,
+    /// The file's size in bytes.
     pub size: usize,
     directory: &'a dyn Directory,
     name: String,
     window: Vec<u8>,
+    /// The offset of `window` in the file. After a failed read it is `size`, so that the window
+    /// matches no request.
     window_at: usize,
 }
 
@@ -34,7 +37,8 @@ impl<'a> Segment<'a> {
         })
     }
 
-    /// Return the bytes from `begin` to `end`, or to the end of the file. The window grows to hold them.
+    /// Return the bytes from `begin` to `end`, or to the end of the file. The window grows to hold
+    /// them.
     pub fn bytes(&mut self, begin: usize, end: usize) -> io::Result<&[u8]> {
         let end = end.min(self.size);
         if begin >= end {
@@ -66,6 +70,7 @@ impl<'a> Segment<'a> {
         (0..self.size).step_by(WINDOW_BYTES).rev()
     }
 
+    /// Return the last valid header, whatever lies before it.
     pub fn last_header(&mut self, log_id: u64) -> io::Result<Option<Header>> {
         for begin in self.windows_backwards() {
             let number = self.number;
@@ -93,13 +98,9 @@ impl<'a> Segment<'a> {
             let data = self.bytes(begin, begin + WINDOW_BYTES)?;
             // Unlike a search, this is vectorised.
             if data.iter().fold(0, |all, byte| all | byte) != 0 {
-                return Ok(from.max(
-                    begin
-                        + data
-                            .iter()
-                            .rposition(|&byte| byte != 0)
-                            .map_or(0, |last| last + 1),
-                ));
+                let last = data.iter().rposition(|&byte| byte != 0);
+                let length = last.map_or(0, |last| last + 1);
+                return Ok(from.max(begin + length));
             }
         }
         Ok(from)

@@ -9,9 +9,14 @@ use crate::formats_gen::{
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum StopFile {
+    /// The node has lost entries that it had acknowledged.
     Retired,
+    /// The command `recover` has replaced the node's cluster, and the new one is in use.
     Replaced,
+    /// The node's recovery was abandoned, because the old cluster returned before the new one was
+    /// in use. This has nothing to do with a leader that steps down.
     GaveWay,
+    /// The node ran in two processes, on copies of one directory.
     Copied,
 }
 
@@ -24,12 +29,12 @@ impl StopFile {
     ];
 
     pub fn name(self) -> &'static str {
-        [
-            RETIRED_FILE,
-            STOPPED_REPLACED_FILE,
-            STOPPED_GAVE_WAY_FILE,
-            STOPPED_COPIED_FILE,
-        ][self as usize]
+        match self {
+            StopFile::Retired => RETIRED_FILE,
+            StopFile::Replaced => STOPPED_REPLACED_FILE,
+            StopFile::GaveWay => STOPPED_GAVE_WAY_FILE,
+            StopFile::Copied => STOPPED_COPIED_FILE,
+        }
     }
 
     /// Return why the node has stopped, and what to do about it.

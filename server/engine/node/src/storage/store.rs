@@ -1,7 +1,7 @@
-//! A node's storage, which persists Raft state and recovers it at startup.
+//! Writes a node's Raft state to its directory, and recovers it at startup. [`crate::storage`]
+//! explains the order of the writes, and what a crash leaves.
 //!
-//! If `write` or `mark_snapshot` fails, the store accepts no further writes, and the state on disk is
-//! unknown until the node restarts.
+//! If `write` or `mark_snapshot` fails, the state on disk is unknown until the node restarts.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use super::directory::{Directory, OpenError};
 use super::identity::{write_identity, Identity};
 use super::names::{is_leftover, is_torn};
-use super::reader::{Contents, Places, Reader};
-use super::records::{align, encode_closing, Encoder, Header, Mark, Place};
+use super::reader::{Contents, Locations, Reader};
+use super::records::{align, encode_closing, Encoder, Header, Location, Mark};
 use super::records::{ENTRY_OVERHEAD, HARD_STATE_BYTES, HEADER_BYTES, MARK_BYTES};
 use super::recovery::{identify, marked_snapshot, restored_state};
 use super::wal::{read_log, segment_name, Position, Recovered, Torn};
@@ -21,12 +21,13 @@ use crate::raft::messages::{Entry, HardState, Snapshot, FOUND};
 use crate::raft::saves::Save;
 use crate::raft::state::Restored;
 
-/// How many files of interrupted writes are kept.
+/// How many copies of torn writes are kept.
 const KEPT_TORN: usize = 3;
 /// The capacity that the buffer for groups keeps between writes.
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
 
-/// Segments start at `first` bytes, and double in size until they reach `largest`.
+/// Segments start at `first` bytes, and double in size until they reach `largest`. A group that
+/// needs more gets a segment of its own size.
 #[derive(Clone, Copy)]
 pub struct Sizes {
     pub first: usize,
@@ -44,47 +45,78 @@ impl Default for Sizes {
 
 pub type Task = Box<dyn FnOnce() + Send>;
 
+/// A store, and what it has recovered. All of that is synced.
 pub struct Opened {
     pub store: Store,
     /// The payloads of its `BATCH` entries are evicted.
     pub restored: Restored,
+    /// The contents of the file of `restored.snapshot`.
     pub snapshot_file: Option<Vec<u8>>,
 }
 
 /// The next segment, which another thread may be creating.
 #[derive(Default)]
 struct Spare {
+    /// The size of the file once it is synced, and 0 until then.
     bytes: usize,
+    /// Whether the task that creates the file has yet to finish.
     is_preparing: bool,
+    /// Why the last attempt failed, until one succeeds.
     shortage: Option<Arc<io::Error>>,
 }
 
 /// A data directory that is open for writing.
+///
+/// # Invariants
+///
+/// - At most one group is unsynced, and the store is poisoned while it is. So nothing follows a
+///   group whose write or sync has failed, and only the last group can be torn.
+/// - A group begins in the sector after the previous one, or begins a segment. So writing it
+///   touches no sector with earlier records.
+/// - A group ends before its segment's last sector, which is for the closing marker. That is
+///   written only once the next segment has a synced group.
+/// - The log ends in the newest segment, which is never deleted. Each segment begins with the hard
+///   state and the mark, so deleting older ones loses neither.
+/// - A snapshot's file is synced before its mark is written, and deleted only after another mark is
+///   synced.
+/// - Segments are deleted oldest first, and only if the marked snapshot covers or has replaced all
+///   their entries. So the log continues the snapshot without a gap.
+/// - `hard_state`, `position`, `last_index` and all that a `Reader` sees describe synced data.
 pub struct Store {
     pub identity: Identity,
     /// Messages for the operator about problems found while opening.
     pub notes: Vec<String>,
-    /// Runs the task of creating a segment, possibly on another thread, and returns a task that waits for it.
+    /// Runs the task of creating a segment, possibly on another thread, and returns a task that
+    /// waits for it.
     pub in_background: Box<dyn FnMut(Task) -> Task + Send>,
-    /// Returns the size of the largest segment that may be prepared.
+    /// Returns the size of the largest spare that the disk's free space allows.
     pub room: Arc<dyn Fn() -> usize + Send + Sync>,
-    /// Gets the errors with a file that nothing refers to yet, but that a write needs. If it returns None, the
-    /// file is made anew.
+    /// Decides about an error in `patiently`. It either waits and returns None, for another
+    /// attempt, or returns the error to fail with. By default, nothing is retried.
     pub outwait: Box<dyn Fn(io::Error) -> Option<io::Error> + Send>,
     reader: Reader,
     sizes: Sizes,
     hard_state: HardState,
+    /// The end of the last synced group.
     position: Position,
+    /// The index of the last entry written, or 0 if none follows the last installed snapshot.
     last_index: u64,
+    /// The number of the segment that is being written, or 0 before the first.
     segment: u64,
     /// The next group's offset within the segment.
     offset: usize,
     /// The segment's size without its closing marker.
     capacity: usize,
-    highest: BTreeMap<u64, u64>,
+    /// For each segment of the log, the highest index written to it, even if that entry was
+    /// superseded. It is 0 if there is none, or if an installed snapshot has replaced them all.
+    highest_index: BTreeMap<u64, u64>,
     spare: Arc<Mutex<Spare>>,
-    wait: Option<Task>,
-    is_broken: bool,
+    /// Blocks until the task that creates the spare has finished.
+    wait_for_spare: Option<Task>,
+    /// Whether a group was begun and not finished. A failed sync is never retried, because the
+    /// system may have dropped the data and report success the second time.
+    is_poisoned: bool,
+    /// A scratch buffer for encoding groups.
     buffer: Vec<u8>,
 }
 
@@ -98,7 +130,7 @@ impl Store {
         Store::open_checked(directory, entropy, sizes, |_, _| Ok(()))
     }
 
-    /// Like `open`, but `check` gets the state and the snapshot file before the first write.
+    /// Like `open`, but `check` gets the state and the snapshot file before the log is changed.
     pub fn open_checked(
         directory: Arc<dyn Directory>,
         entropy: &mut dyn FnMut() -> u64,
@@ -117,12 +149,12 @@ impl Store {
         check(&restored, snapshot_file.as_deref())?;
         let contents = Contents {
             mark: log.replay.mark.take(),
-            places: take(&mut log.replay.places),
+            locations: take(&mut log.replay.locations),
         };
         let highest_of = |segment| {
             (
                 segment,
-                log.replay.highest.get(&segment).copied().unwrap_or(0),
+                log.replay.highest_index.get(&segment).copied().unwrap_or(0),
             )
         };
         let mut store = Store {
@@ -133,7 +165,7 @@ impl Store {
                 Box::new(|| ())
             }),
             room: Arc::new(|| usize::MAX),
-            outwait: Box::new(Some),
+            outwait: Box::new(Some), // Every error is final.
             reader: Reader {
                 directory,
                 contents: Arc::new(Mutex::new(contents)),
@@ -145,13 +177,13 @@ impl Store {
             segment: log.position.segment,
             offset: align(log.position.end),
             capacity: log.segment_bytes.saturating_sub(SECTOR_BYTES),
-            highest: log.segments.iter().copied().map(highest_of).collect(),
+            highest_index: log.segments.iter().copied().map(highest_of).collect(),
             spare: Arc::default(),
-            wait: None,
-            is_broken: false,
+            wait_for_spare: None,
+            is_poisoned: false,
             buffer: Vec::new(),
         };
-        store.begin(&log)?;
+        store.repair(&log)?;
         store.note_log(cluster_id(
             restored.snapshot.as_ref(),
             [&restored.entries[..]],
@@ -171,8 +203,8 @@ impl Store {
         &self.reader
     }
 
-    /// The error that prevented the creation of another segment. While there is one, the log can't grow,
-    /// and the rest of the current segment is reserved for votes.
+    /// The error that prevented the creation of another segment. While there is one, the log can't
+    /// grow, and the rest of the current segment is reserved for votes.
     pub fn shortage(&self) -> Option<Arc<io::Error>> {
         lock(&self.spare).shortage.clone()
     }
@@ -180,31 +212,29 @@ impl Store {
     /// Write `saves` in order as one group, and sync them. Only the first may have a snapshot, and
     /// `install` is then its file.
     pub fn write(&mut self, saves: &[Save], install: Option<&[u8]>) -> io::Result<()> {
-        let snapshots = saves
-            .iter()
-            .enumerate()
-            .filter(|(_, save)| save.snapshot.is_some());
+        let snapshot = saves.first().and_then(|save| save.snapshot.clone());
         assert!(
-            snapshots.map(|(place, _)| place).eq(install.map(|_| 0)),
+            snapshot.is_some() == install.is_some()
+                && saves.iter().skip(1).all(|save| save.snapshot.is_none()),
             "a snapshot must begin a group, with its file"
         );
-        let snapshot = saves.first().and_then(|save| save.snapshot.clone());
-        let stage = |snapshot: Snapshot, file| {
-            self.patiently(|| stage_snapshot(&**self.directory(), snapshot.clone(), file))
+        let mark = match snapshot.zip(install) {
+            Some((snapshot, file)) => {
+                let stage = || stage_snapshot(&**self.directory(), snapshot.clone(), file);
+                Some(self.patiently(stage)?)
+            }
+            None => None,
         };
-        let mark = snapshot
-            .zip(install)
-            .map(|(snapshot, file)| stage(snapshot, file))
-            .transpose()?;
         let entries = saves.iter().flat_map(|save| &save.entries);
         let entry_bytes: usize = entries
             .map(|entry| ENTRY_OVERHEAD + entry.payload.length())
             .sum();
         let need =
             entry_bytes + HARD_STATE_BYTES * saves.len() + MARK_BYTES * usize::from(mark.is_some());
-        let (mut encoder, mut places) = (self.begin_group(need)?, Vec::new());
+        let mut encoder = self.begin_group(need)?;
+        let mut locations = Vec::new();
         for save in saves {
-            // The term and vote come first, so that an interrupted write never leaves entries without them.
+            // The hard state comes first, so that a torn write never leaves entries without it.
             if let Some(hard_state) = save.hard_state {
                 encoder.hard_state(hard_state);
             }
@@ -213,9 +243,9 @@ impl Store {
             }
             for entry in &save.entries {
                 let offset = (self.offset + HEADER_BYTES + encoder.length()) as u32;
-                places.push((
+                locations.push((
                     entry.index,
-                    Place {
+                    Location {
                         segment: self.segment,
                         offset,
                         chain: encoder.chain,
@@ -225,7 +255,7 @@ impl Store {
             }
         }
         self.finish_group(encoder)?;
-        self.follow(saves, mark, places)?;
+        self.record_write(saves, mark, locations)?;
         self.prepare();
         Ok(())
     }
@@ -233,16 +263,13 @@ impl Store {
     /// Make a staged snapshot the current one, and delete the previous one. If a newer snapshot was
     /// installed in the meantime, the staged one is deleted instead.
     pub fn mark_snapshot(&mut self, mark: Mark) -> io::Result<()> {
-        if let Some(held) = self
-            .reader
-            .mark()
-            .filter(|held| held.snapshot.index > mark.snapshot.index || *held == mark)
-        {
-            return if mark.name() == held.name() {
-                Ok(())
-            } else {
-                self.directory().unlink(&mark.name())
-            };
+        if let Some(current) = self.reader.mark() {
+            if current == mark {
+                return Ok(());
+            }
+            if current.snapshot.index > mark.snapshot.index {
+                return self.directory().unlink(&mark.name());
+            }
         }
         let mut encoder = self.begin_group(MARK_BYTES)?;
         encoder.mark(RECORD_MARK, &mark);
@@ -255,32 +282,39 @@ impl Store {
     /// Delete the segments whose entries are all in the snapshot, and none of them after `index`.
     pub fn drop_below(&mut self, index: u64) -> io::Result<()> {
         let limit = index.min(self.reader.mark().map_or(0, |mark| mark.snapshot.index));
-        while let Some((&segment, &highest)) = self.highest.first_key_value() {
+        while let Some((&segment, &highest)) = self.highest_index.first_key_value() {
             if segment == self.position.segment || highest > limit {
                 break;
             }
-            self.reader.contents().places.drop_segment(segment);
+            debug_assert!(
+                highest <= self.reader.mark().map_or(0, |mark| mark.snapshot.index),
+                "the snapshot covers every entry of a deleted segment"
+            );
+            self.reader.contents().locations.drop_segment(segment);
             self.directory().unlink(&segment_name(segment))?;
-            self.highest.remove(&segment);
+            self.highest_index.remove(&segment);
         }
         Ok(())
     }
 
     /// Record that this node has contacted a cluster, so that it never founds one.
     pub fn note_cluster(&mut self, cluster_id: Vec<u8>) -> io::Result<()> {
-        self.identify(Identity {
+        self.update_identity(Identity {
             cluster_id,
             ..self.identity
         })
     }
 
-    /// Make a file that nothing refers to yet, as often as `outwait` allows.
+    /// Make a file that nothing refers to yet, as often as `outwait` allows. Unlike a write
+    /// to the log, this is safe to repeat, because each attempt starts afresh.
     pub fn patiently<T>(&self, make_file: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
-            match make_file().map_err(&self.outwait) {
+            let error = match make_file() {
                 Ok(made) => return Ok(made),
-                Err(Some(error)) => return Err(error),
-                Err(None) => {}
+                Err(error) => error,
+            };
+            if let Some(fatal) = (self.outwait)(error) {
+                return Err(fatal);
             }
         }
     }
@@ -291,54 +325,60 @@ impl Store {
             return;
         }
         let mut spare = lock(&self.spare);
-        if spare.bytes > 0 || std::mem::replace(&mut spare.is_preparing, true) {
+        if spare.bytes > 0 || spare.is_preparing {
             return;
         }
+        spare.is_preparing = true;
         drop(spare);
-        let (directory, spare, room) = (
-            self.directory().clone(),
-            self.spare.clone(),
-            self.room.clone(),
-        );
+        let directory = self.directory().clone();
+        let spare = self.spare.clone();
+        let spare_bytes_max = self.room.clone();
         let mut sizes = vec![
-            self.next_bytes().max(self.sizes.first),
-            self.next_bytes().min(self.sizes.first),
+            self.next_segment_bytes().max(self.sizes.first),
+            self.next_segment_bytes().min(self.sizes.first),
         ];
         sizes.dedup();
-        self.wait = Some((self.in_background)(Box::new(move || {
+        self.wait_for_spare = Some((self.in_background)(Box::new(move || {
             // If space is short, the smallest size may still fit.
-            let (mut shortage, room) = (Some(Arc::new(ErrorKind::StorageFull.into())), room());
-            for size in sizes.into_iter().filter(|&size| size <= room) {
+            let mut shortage = Some(Arc::new(ErrorKind::StorageFull.into()));
+            let bytes_max = spare_bytes_max();
+            for size in sizes.into_iter().filter(|&size| size <= bytes_max) {
                 shortage = make_spare(&*directory, &spare, size).err().map(Arc::new);
                 if shortage.is_none() {
                     break;
                 }
             }
             let mut spare = lock(&spare);
-            (spare.shortage, spare.is_preparing) = (shortage, false);
+            spare.shortage = shortage;
+            spare.is_preparing = false;
         })));
     }
 
     // Opening
 
-    /// Clean up after the previous process, sync the recovered data, and write a new group. Raft may rely only on
-    /// synced data. After the new group, damage to older data can't pass for an interrupted write.
-    fn begin(&mut self, log: &Recovered) -> io::Result<()> {
-        log.torn.iter().try_for_each(|torn| self.keep_aside(torn))?;
-        self.clean(&log.surplus)?;
+    /// Clean up after the previous process, sync the recovered data, and write a new group. Raft
+    /// may rely only on synced data. After the new group, damage to older data can't pass for a
+    /// torn write.
+    fn repair(&mut self, log: &Recovered) -> io::Result<()> {
+        log.torn
+            .iter()
+            .try_for_each(|torn| self.copy_torn_write(torn))?;
+        self.delete_leftovers(&log.surplus)?;
         if !log.segments.is_empty() {
-            // After a failed sync, the system may return data that is not on disk.
+            // After a failed sync, the page cache may hold data that is not on disk, and that
+            // another sync would skip. So the same bytes are written again.
             let name = segment_name(self.segment);
             self.directory()
                 .write_at(&name, log.last_group, &log.last_bytes)?;
             self.directory().sync(&name)?;
         }
         if let [.., previous, _] = log.segments[..] {
-            self.close(previous)?;
+            self.close_segment(previous)?;
         }
         self.directory().sync_directory()?;
         if !log.torn.is_empty() {
-            // If the discarded tail were overwritten, parts of it could reappear after a crash.
+            // Treat the segment as full, to force a new one. If the discarded tail were
+            // overwritten, parts of it could reappear after a crash.
             self.offset = self.capacity;
         }
         let mut encoder = self.begin_group(HARD_STATE_BYTES)?;
@@ -346,15 +386,16 @@ impl Store {
         self.finish_group(encoder)
     }
 
-    fn keep_aside(
-        &mut self,
-        &Torn {
+    /// Copy torn bytes to a file for the operator. They leave the log, but this doesn't erase them
+    /// from their segment.
+    fn copy_torn_write(&mut self, torn: &Torn) -> io::Result<()> {
+        let Torn {
             segment,
             offset,
             length,
-        }: &Torn,
-    ) -> io::Result<()> {
-        let (directory, source) = (&self.reader.directory, segment_name(segment));
+        } = *torn;
+        let directory = &self.reader.directory;
+        let source = segment_name(segment);
         let name = format!("{TORN_PREFIX}{segment:012}-{offset}");
         directory.put(&name, &directory.read_part(&source, offset, length)?)?;
         self.notes.push(format!(
@@ -372,33 +413,43 @@ impl Store {
             .try_for_each(|old| directory.unlink(old))
     }
 
-    fn clean(&self, surplus: &[u64]) -> io::Result<()> {
-        let held = self.reader.mark().map(|mark| mark.name());
-        let is_litter = |name: &String| is_leftover(name) && Some(name) != held.as_ref();
-        let litter = self.directory().list()?.into_iter().filter(is_litter);
-        litter
-            .chain(surplus.iter().copied().map(segment_name))
-            .try_for_each(|name| self.directory().unlink(&name))
+    fn delete_leftovers(&self, surplus: &[u64]) -> io::Result<()> {
+        let current_snapshot = self.reader.mark().map(|mark| mark.name());
+        for name in self.directory().list()? {
+            if is_leftover(&name) && Some(&name) != current_snapshot.as_ref() {
+                self.directory().unlink(&name)?;
+            }
+        }
+        for &segment in surplus {
+            self.directory().unlink(&segment_name(segment))?;
+        }
+        Ok(())
     }
 
     // Groups
 
-    /// Start a group with room for `need` bytes.
+    /// Start a group with up to `need` bytes of records, in a new segment if they don't fit.
     fn begin_group(&mut self, need: usize) -> io::Result<Encoder> {
-        // After a failed write or sync, the state on disk is unknown until recovery has read it.
-        if std::mem::replace(&mut self.is_broken, true) {
+        if self.is_poisoned {
             return Err(io::Error::other(
                 "a write failed, nothing more can be written",
             ));
         }
+        debug_assert!(
+            self.segment == self.position.segment
+                && self.segment == self.highest_index.keys().next_back().copied().unwrap_or(0),
+            "the log ends in the newest segment, which is never deleted"
+        );
+        // Only the end of `finish_group` clears this, so any error on the way leaves it set.
+        self.is_poisoned = true;
         if self.offset + align(HEADER_BYTES + need) > self.capacity {
-            self.next_segment(
+            self.roll_segment(
                 align(HEADER_BYTES + need + HARD_STATE_BYTES + MARK_BYTES) + SECTOR_BYTES,
             )?;
         }
         let mut encoder = Encoder::new(self.position.chain, take(&mut self.buffer));
         if self.offset == 0 {
-            // Earlier segments will be deleted.
+            // A segment repeats the current state, so that earlier ones can be deleted.
             encoder.hard_state(self.hard_state);
             if let Some(mark) = self.reader.mark() {
                 encoder.mark(RECORD_MARK, &mark);
@@ -407,20 +458,40 @@ impl Store {
         Ok(encoder)
     }
 
+    /// Write and sync a group. If it is a segment's first, close the previous segment.
     fn finish_group(&mut self, encoder: Encoder) -> io::Result<()> {
-        let (held, chain) = (self.position, encoder.chain);
+        let previous = self.position;
+        let chain = encoder.chain;
         let header = Header {
             log_id: self.identity.log_id,
             segment: self.segment,
-            group: next_number(held.group)?,
+            group: next_number(previous.group)?,
             last_index: self.last_index,
             offset: self.offset,
-            previous_end: held.end,
-            chain: held.chain,
+            previous_end: previous.end,
+            chain: previous.chain,
             length: encoder.length(),
             segment_bytes: self.capacity + SECTOR_BYTES,
         };
-        let (name, group) = (segment_name(self.segment), encoder.finish(&header));
+        let name = segment_name(self.segment);
+        let group = encoder.finish(&header);
+        debug_assert!(
+            self.is_poisoned,
+            "the store is poisoned while a group is unsynced"
+        );
+        debug_assert_eq!(
+            self.offset,
+            if self.segment == previous.segment {
+                align(previous.end)
+            } else {
+                0
+            },
+            "a group begins in the sector after the previous one, or begins a segment"
+        );
+        debug_assert!(
+            self.offset + group.len() <= self.capacity,
+            "a group ends before the sector of the closing marker"
+        );
         self.directory().write_at(&name, self.offset, &group)?;
         self.directory().sync(&name)?;
         if group.capacity() <= BUFFER_BYTES_KEPT {
@@ -432,19 +503,20 @@ impl Store {
             group: header.group,
             chain,
         };
-        if self.segment > held.segment && held.segment > 0 {
-            self.close(held.segment)?;
+        if self.segment > previous.segment && previous.segment > 0 {
+            self.close_segment(previous.segment)?;
         }
         self.offset = align(header.end());
-        self.highest.entry(self.segment).or_default();
-        self.is_broken = false;
+        self.highest_index.entry(self.segment).or_default();
+        self.is_poisoned = false;
         Ok(())
     }
 
-    /// Write the marker with which recovery detects that the next segment is missing. It overwrites existing bytes,
-    /// so it fits on a full disk.
-    fn close(&self, segment: u64) -> io::Result<()> {
-        let (directory, name) = (self.directory(), segment_name(segment));
+    /// Write the marker with which recovery detects that the next segment is missing. It overwrites
+    /// existing bytes, so it needs no free space unless the file system copies on write.
+    fn close_segment(&self, segment: u64) -> io::Result<()> {
+        let directory = self.directory();
+        let name = segment_name(segment);
         let offset = directory
             .size(&name)?
             .checked_sub(SECTOR_BYTES)
@@ -458,21 +530,24 @@ impl Store {
     }
 
     /// Update the state in memory after a write, and delete obsolete files.
-    fn follow(
+    fn record_write(
         &mut self,
         saves: &[Save],
         mark: Option<Mark>,
-        places: Vec<(u64, Place)>,
+        locations: Vec<(u64, Location)>,
     ) -> io::Result<()> {
         let mut contents = self.reader.contents();
         if mark.is_some() {
-            self.highest.values_mut().for_each(|highest| *highest = 0);
-            (self.last_index, contents.places) = (0, Places::default());
+            self.highest_index
+                .values_mut()
+                .for_each(|highest| *highest = 0);
+            self.last_index = 0;
+            contents.locations = Locations::default();
         }
-        for (index, place) in places {
-            contents.places.put(index, place);
+        for (index, location) in locations {
+            contents.locations.put(index, location);
             self.last_index = index;
-            self.highest
+            self.highest_index
                 .entry(self.segment)
                 .and_modify(|highest| *highest = index.max(*highest));
         }
@@ -482,7 +557,7 @@ impl Store {
             .rev()
             .find_map(|save| save.hard_state)
             .unwrap_or(self.hard_state);
-        let found = cluster_id(
+        let cluster = cluster_id(
             mark.as_ref().map(|mark| &mark.snapshot),
             saves.iter().map(|save| &save.entries[..]),
         );
@@ -491,32 +566,33 @@ impl Store {
             self.replace_mark(mark)?;
             self.drop_below(index)?;
         }
-        self.note_log(found)
+        self.note_log(cluster)
     }
 
+    /// Show readers a mark that has been synced, and delete the previous snapshot's file.
     fn replace_mark(&mut self, mark: Mark) -> io::Result<()> {
         let name = mark.name();
-        let old = self
-            .reader
-            .contents()
-            .mark
-            .replace(mark)
-            .map(|old| old.name())
-            .filter(|old| *old != name);
-        match old.map(|old| self.directory().unlink(&old)) {
-            Some(Err(error)) if error.kind() != ErrorKind::NotFound => Err(error),
+        let old = self.reader.contents().mark.replace(mark);
+        let obsolete = match old {
+            Some(old) if old.name() != name => old.name(),
+            _ => return Ok(()),
+        };
+        match self.directory().unlink(&obsolete) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
     // Segments
 
-    fn next_segment(&mut self, need: usize) -> io::Result<()> {
-        if let Some(wait) = self.wait.take() {
+    /// Turn the spare into the next segment, of at least `need` bytes.
+    fn roll_segment(&mut self, need: usize) -> io::Result<()> {
+        let pending = self.wait_for_spare.take();
+        if let Some(wait) = pending {
             wait();
         }
         if lock(&self.spare).bytes < need {
-            // The log waits for this file, which may also use the space that `room` keeps free.
+            // The log waits for this file, so `room` doesn't limit its size.
             self.patiently(|| {
                 make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first))
             })?;
@@ -528,11 +604,13 @@ impl Store {
                 .rename(SPARE_FILE, &segment_name(self.segment))
         })?;
         self.directory().sync_directory()?;
-        (self.capacity, self.offset) = (take(&mut lock(&self.spare).bytes) - SECTOR_BYTES, 0);
+        let segment_bytes = take(&mut lock(&self.spare).bytes);
+        self.capacity = segment_bytes - SECTOR_BYTES;
+        self.offset = 0;
         Ok(())
     }
 
-    fn next_bytes(&self) -> usize {
+    fn next_segment_bytes(&self) -> usize {
         self.sizes
             .first
             .max(2 * (self.capacity + SECTOR_BYTES))
@@ -546,14 +624,14 @@ impl Store {
         if cluster_id.is_empty() {
             return Ok(());
         }
-        self.identify(Identity {
+        self.update_identity(Identity {
             cluster_id,
             has_log: true,
             ..self.identity
         })
     }
 
-    fn identify(&mut self, identity: Identity) -> io::Result<()> {
+    fn update_identity(&mut self, identity: Identity) -> io::Result<()> {
         if identity != self.identity {
             self.patiently(|| write_identity(&**self.directory(), &identity))?;
             self.identity = identity;
@@ -562,17 +640,18 @@ impl Store {
     }
 }
 
-/// Write and sync a snapshot file, which takes effect once `Store::mark_snapshot` is called. This may run
-/// beside the store's own calls. If it fails, no partial file is left.
+/// Write and sync a snapshot file, which takes effect once `Store::mark_snapshot` is called. This
+/// may run beside the store's own calls. If it fails, no partial file is left.
 pub fn stage_snapshot(
     directory: &dyn Directory,
     snapshot: Snapshot,
     file: &[u8],
 ) -> io::Result<Mark> {
     let mark = Mark::of(snapshot, file);
-    let discard =
-        |_: &io::Error| _ = directory.unlink(&format!("{}{TEMPORARY_SUFFIX}", mark.name()));
-    directory.put(&mark.name(), file).inspect_err(discard)?;
+    if let Err(error) = directory.put(&mark.name(), file) {
+        _ = directory.unlink(&format!("{}{TEMPORARY_SUFFIX}", mark.name()));
+        return Err(error);
+    }
     Ok(mark)
 }
 
@@ -593,9 +672,13 @@ fn make_spare(directory: &dyn Directory, spare: &Mutex<Spare>, size: usize) -> i
     let made = directory
         .create(SPARE_FILE, size)
         .and_then(|()| directory.sync(SPARE_FILE));
-    made.inspect_err(|_| _ = directory.unlink(SPARE_FILE))?;
+    if made.is_err() {
+        _ = directory.unlink(SPARE_FILE);
+        return made;
+    }
     let mut spare = lock(spare);
-    (spare.bytes, spare.shortage) = (size, None);
+    spare.bytes = size;
+    spare.shortage = None;
     Ok(())
 }
 
@@ -610,11 +693,9 @@ fn cluster_id<'a>(
     snapshot: Option<&Snapshot>,
     runs: impl IntoIterator<Item = &'a [Entry]>,
 ) -> Vec<u8> {
-    match runs
-        .into_iter()
-        .filter_map(<[Entry]>::first)
-        .find(|entry| entry.kind == FOUND)
-    {
+    let mut first_entries = runs.into_iter().filter_map(<[Entry]>::first);
+    let founding = first_entries.find(|entry| entry.kind == FOUND);
+    match founding {
         Some(entry) => entry
             .payload
             .bytes()

@@ -1,4 +1,5 @@
-//! A directory that keeps all changes in memory, so that `--check` can open a store without writing.
+//! A directory that keeps all changes in memory, so that `--check` can open a store without
+//! writing.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -9,12 +10,15 @@ use super::directory::Directory;
 /// A file as its original, if it has one, and the writes that followed.
 #[derive(Default)]
 struct File {
+    /// The file's name and size in the directory below.
     original: Option<(String, usize)>,
     size: usize,
+    /// Each write's offset and bytes, oldest first.
     writes: Vec<(usize, Vec<u8>)>,
 }
 
-/// The default has nothing below it, and is an empty directory in memory.
+/// An overlay on a directory that is only read. The default has nothing below it, and is an empty
+/// directory in memory.
 #[derive(Default)]
 pub struct UntouchedDirectory {
     below: Option<Arc<dyn Directory>>,
@@ -60,7 +64,8 @@ impl Directory for UntouchedDirectory {
     }
 
     fn read_at(&self, name: &str, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
-        let (files, end) = (self.files(), offset + buffer.len());
+        let files = self.files();
+        let end = offset + buffer.len();
         let file = files.get(name).ok_or(ErrorKind::NotFound)?;
         if end > file.size {
             return Err(ErrorKind::UnexpectedEof.into());

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::directory::{Directory, OpenError};
-use super::reader::Places;
-use super::records::{align, decode_record, record_bytes, Header, Mark, Place, Record};
+use super::reader::Locations;
+use super::records::{align, decode_record, record_bytes, Header, Location, Mark, Record};
 pub use super::segment::segment_name;
 use super::segment::Segment;
 use crate::formats_gen::{RECORD_HEAD_BYTES, SEGMENT_PREFIX};
@@ -14,10 +14,13 @@ use crate::raft::messages::{Entry, HardState, Payload, BATCH};
 /// The end of a write-ahead log.
 #[derive(Clone, Copy, Default)]
 pub struct Position {
+    /// The last group's segment, or 0 if the log is empty.
     pub segment: u64,
     /// The last record's end offset within the segment.
     pub end: usize,
+    /// The last group's number.
     pub group: u64,
+    /// The running CRC after the last record.
     pub chain: u32,
 }
 
@@ -26,31 +29,36 @@ pub struct Position {
 pub struct Replay {
     pub hard_state: HardState,
     pub mark: Option<Mark>,
-    /// The payloads of `BATCH` entries are evicted.
+    /// Consecutive entries, some of which the snapshot may cover. The payloads of `BATCH` entries
+    /// are evicted: they stay on disk, at `locations`.
     pub entries: Vec<Entry>,
-    pub places: Places,
-    /// The highest entry index in each segment.
-    pub highest: BTreeMap<u64, u64>,
+    pub locations: Locations,
+    /// For each segment, the highest index written to it since the last `Install`.
+    pub highest_index: BTreeMap<u64, u64>,
     /// The index of the last entry, which may be in a segment that was deleted.
     pub last_index: u64,
 }
 
 impl Replay {
-    fn take(&mut self, record: Record, place: Place) -> Result<(), String> {
+    fn apply(&mut self, record: Record, location: Location) -> Result<(), String> {
         match record {
-            Record::Entry(entry) => return self.entry(entry, place),
+            Record::Entry(entry) => return self.entry(entry, location),
             Record::HardState(hard_state) => self.hard_state = hard_state,
             Record::Mark(mark) => self.mark = Some(mark),
             Record::Install(mark) => {
-                (self.mark, self.last_index, self.places) = (Some(mark), 0, Places::default());
+                self.mark = Some(mark);
+                self.last_index = 0;
+                self.locations = Locations::default();
                 self.entries.clear();
-                self.highest.values_mut().for_each(|highest| *highest = 0);
+                self.highest_index
+                    .values_mut()
+                    .for_each(|highest| *highest = 0);
             }
         }
         Ok(())
     }
 
-    fn entry(&mut self, entry: Entry, place: Place) -> Result<(), String> {
+    fn entry(&mut self, entry: Entry, location: Location) -> Result<(), String> {
         if let (Some(first), Some(last)) = (self.entries.first(), self.entries.last()) {
             // The entry may come before the first known one, because old segments are deleted.
             let kept = entry.index.saturating_sub(first.index);
@@ -63,30 +71,33 @@ impl Replay {
             self.entries.truncate(kept as usize);
         }
         self.last_index = entry.index;
-        self.places.put(entry.index, place);
-        let highest = self.highest.entry(place.segment).or_default();
+        self.locations.put(entry.index, location);
+        let highest = self.highest_index.entry(location.segment).or_default();
         *highest = entry.index.max(*highest);
         self.entries.push(entry);
         Ok(())
     }
 }
 
-/// Trailing bytes in the log that don't form a complete record.
+/// What a torn write has left: from the end of the valid data to the last byte that isn't zero.
 pub struct Torn {
     pub segment: u64,
     pub offset: usize,
     pub length: usize,
 }
 
+/// The result of reading a log.
 #[derive(Default)]
 pub struct Recovered {
     pub replay: Replay,
     pub position: Position,
     /// The size of the last segment; 0 if nothing was ever written.
     pub segment_bytes: usize,
-    /// The start of the last group, and its bytes up to the end of its last complete record.
+    /// The offset of the last valid header in the last segment.
     pub last_group: usize,
+    /// That group's bytes, up to the end of its last valid record.
     pub last_bytes: Vec<u8>,
+    /// At most two: a segment without a valid header, and the tail of the log's last segment.
     pub torn: Vec<Torn>,
     /// The segments of the log, in ascending order.
     pub segments: Vec<u64>,
@@ -111,7 +122,7 @@ fn segments_of(directory: &dyn Directory) -> io::Result<Vec<u64>> {
         name.strip_prefix(SEGMENT_PREFIX)?
             .parse()
             .ok()
-            .filter(|&it| segment_name(it) == name)
+            .filter(|&number| segment_name(number) == name)
     };
     let mut numbers: Vec<u64> = directory
         .list()?
@@ -122,6 +133,7 @@ fn segments_of(directory: &dyn Directory) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
+/// Return the end of an empty log. The chain starts from the low 32 bits of the log id.
 fn beginning(log_id: u64) -> Position {
     Position {
         chain: log_id as u32,
@@ -129,33 +141,35 @@ fn beginning(log_id: u64) -> Position {
     }
 }
 
-/// Read the entire log. It is an error if any data before the last group is corrupt. Only the last group can be an
-/// interrupted write; earlier damage means that confirmed data is lost. See "Data reaches the disk before messages
-/// are sent" in docs/internals/reasons.md.
+/// Read the entire log, without changing it. Only what follows the last valid header can be a torn
+/// write. Earlier damage is an error, because acknowledged data may be lost.
 pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, OpenError> {
     let numbers = segments_of(directory)?;
-    let (mut headless, mut found) = (Vec::new(), None);
+    // Find the last valid header. After a crash, at most one headerless segment follows it.
+    let mut headerless = Vec::new();
+    let mut found = None;
     for &number in numbers.iter().rev() {
         let mut segment = Segment::open(directory, number)?;
         if let Some(last) = segment.last_header(log_id)? {
             found = Some((segment, last));
             break;
         }
-        headless.push(Torn {
+        headerless.push(Torn {
             segment: number,
             offset: 0,
             length: segment.end_of_data(0)?,
         });
     }
-    let oldest_of_several = headless
-        .last()
-        .filter(|_| headless.len() > 1)
-        .map(|tail| tail.segment);
-    let mut torn: Vec<Torn> = headless
+    let oldest_of_several = match &headerless[..] {
+        [_, .., oldest] => Some(oldest.segment),
+        _ => None,
+    };
+    let mut torn: Vec<Torn> = headerless
         .into_iter()
         .filter(|tail| tail.length > 0)
         .collect();
     let Some((mut segment, last)) = found else {
+        // Only a crash in the very first write leaves a log without a header.
         if !matches!(numbers[..], [] | [1]) {
             return Err(refusal(
                 directory,
@@ -190,18 +204,20 @@ pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, Ope
         );
         return Err(OpenError::lost(problem));
     }
+    // Segments before a gap in the numbers are left over from an interrupted deletion.
     let mut first = last.segment;
     while first > 0 && numbers.binary_search(&(first - 1)).is_ok() {
         first -= 1;
     }
-    let (position, replay) = (beginning(log_id), Replay::default());
-    let mut reader = Reader {
+    let position = beginning(log_id);
+    let replay = Replay::default();
+    let mut reader = Replayer {
         directory,
         log_id,
         replay,
         segment: first,
         position,
-        is_begun: first == 1,
+        knows_position: first == 1,
     };
     let read = (first..last.segment).try_for_each(|number| reader.read_whole(number));
     let (last_bytes, is_torn) = match read.and_then(|()| reader.read_last(&mut segment, &last)) {
@@ -211,7 +227,7 @@ pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, Ope
         }
         Err(Failure::Io(error)) => return Err(error.into()),
     };
-    let Reader {
+    let Replayer {
         replay, position, ..
     } = reader;
     if is_torn {
@@ -225,12 +241,11 @@ pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, Ope
     let (segments, surplus) = numbers
         .iter()
         .partition(|number| (first..=last.segment).contains(number));
-    let (segment_bytes, last_group) = (segment.size, last.offset);
     Ok(Recovered {
         replay,
         position,
-        segment_bytes,
-        last_group,
+        segment_bytes: segment.size,
+        last_group: last.offset,
         last_bytes,
         torn,
         segments,
@@ -246,39 +261,39 @@ fn refusal(directory: &dyn Directory, segment: u64, offset: usize, what: &str) -
 }
 
 /// Reads segments in order, and checks that no group is out of sequence.
-struct Reader<'a> {
+struct Replayer<'a> {
     directory: &'a dyn Directory,
     log_id: u64,
     replay: Replay,
+    /// The segment that is being read, to which a `Failure::Damaged` refers.
     segment: u64,
+    /// The end of what has been accepted so far.
     position: Position,
     /// Whether `position` is known. If older segments were deleted, the first header supplies it.
-    is_begun: bool,
+    knows_position: bool,
 }
 
-impl Reader<'_> {
+impl Replayer<'_> {
     /// Read a segment that is not the last. The next one's header says where its records end.
     fn read_whole(&mut self, number: u64) -> Result<(), Failure> {
         let mut segment = Segment::open(self.directory, number)?;
         self.segment = number + 1;
-        let follower = self.header(&mut Segment::open(self.directory, number + 1)?, 0)?;
+        let next_header = self.header(&mut Segment::open(self.directory, number + 1)?, 0)?;
         self.segment = number;
         let mut offset = 0;
         loop {
-            let stop = self
-                .follow(&mut segment, offset)?
-                .end()
-                .min(follower.previous_end);
-            self.records(&mut segment, stop)?;
-            if stop == follower.previous_end {
+            let header = self.enter_group(&mut segment, offset)?;
+            let stop = header.end().min(next_header.previous_end);
+            self.replay_records(&mut segment, stop)?;
+            if stop == next_header.previous_end {
                 return Ok(());
             }
-            offset = self.padding(&mut segment)?;
+            offset = self.skip_padding(&mut segment)?;
         }
     }
 
-    /// Read the last segment. Return the intact start of its last group, and whether an incomplete
-    /// write follows.
+    /// Read the last segment. Return the intact start of its last group, and whether a torn write
+    /// follows.
     fn read_last(
         &mut self,
         segment: &mut Segment,
@@ -287,19 +302,20 @@ impl Reader<'_> {
         self.segment = last.segment;
         let mut offset = 0;
         while offset < last.offset {
-            let stop = self.follow(segment, offset)?.end();
-            self.records(segment, stop)?;
-            offset = self.padding(segment)?;
+            let stop = self.enter_group(segment, offset)?.end();
+            self.replay_records(segment, stop)?;
+            offset = self.skip_padding(segment)?;
         }
-        // The store writes this group again, so it must get the very bytes that were checked. After a failed
-        // sync, a second read could return others.
+        // The store writes this group again, so it must get the very bytes that were checked. After
+        // a failed sync, a second read could return others.
         let end = self.header(segment, offset)?.end();
         let mut group = segment.bytes(last.offset, end)?.to_vec();
-        let stop = self.follow(segment, offset)?.end();
-        let is_torn = match self
-            .records(segment, stop)
-            .and_then(|()| self.padding(segment))
-        {
+        let stop = self.enter_group(segment, offset)?.end();
+        let next_offset = self
+            .replay_records(segment, stop)
+            .and_then(|()| self.skip_padding(segment));
+        let is_torn = match next_offset {
+            // Data after a whole group is a later write whose header was lost.
             Ok(offset) => segment.end_of_data(offset)? > offset,
             Err(Failure::Damaged(..)) => true,
             Err(error) => return Err(error),
@@ -313,9 +329,11 @@ impl Reader<'_> {
         header.ok_or_else(|| Failure::Damaged(offset, "the header of a group is invalid".into()))
     }
 
-    /// Return the next group's header, if it continues the log.
-    fn follow(&mut self, segment: &mut Segment, offset: usize) -> Result<Header, Failure> {
-        let (header, size, held) = (self.header(segment, offset)?, segment.size, self.position);
+    /// Check that the header at `offset` continues the log, move past it, and return it.
+    fn enter_group(&mut self, segment: &mut Segment, offset: usize) -> Result<Header, Failure> {
+        let header = self.header(segment, offset)?;
+        let size = segment.size;
+        let previous = self.position;
         if size != header.segment_bytes {
             let what = format!(
                 "the file has {size} bytes instead of {}",
@@ -323,14 +341,17 @@ impl Reader<'_> {
             );
             return Err(Failure::Damaged(size.min(header.segment_bytes), what));
         }
-        let follows = (held.group.checked_add(1), held.end, held.chain);
-        if self.is_begun && (Some(header.group), header.previous_end, header.chain) != follows {
+        let continues = Some(header.group) == previous.group.checked_add(1)
+            && header.previous_end == previous.end
+            && header.chain == previous.chain;
+        if self.knows_position && !continues {
             return Err(Failure::Damaged(
                 offset,
                 "a group doesn't continue the previous one".into(),
             ));
         }
-        if !std::mem::replace(&mut self.is_begun, true) {
+        if !self.knows_position {
+            self.knows_position = true;
             self.replay.last_index = header.last_index;
         }
         self.position = Position {
@@ -343,7 +364,7 @@ impl Reader<'_> {
     }
 
     /// Read a group's records up to offset `stop`.
-    fn records(&mut self, segment: &mut Segment, stop: usize) -> Result<(), Failure> {
+    fn replay_records(&mut self, segment: &mut Segment, stop: usize) -> Result<(), Failure> {
         let payload_of = |kind, bytes: &[u8]| {
             if kind == BATCH {
                 Payload::evicted(bytes.len())
@@ -356,26 +377,30 @@ impl Reader<'_> {
                 end: offset, chain, ..
             } = self.position;
             let changed = || Failure::Damaged(offset, "a record has changed".into());
-            let room = stop.min(segment.size).saturating_sub(offset);
-            let size = record_bytes(segment.bytes(offset, offset + room.min(RECORD_HEAD_BYTES))?);
-            let end = offset + size.filter(|&size| size <= room).ok_or_else(changed)?;
+            let bytes_left = stop.min(segment.size).saturating_sub(offset);
+            let head = segment.bytes(offset, offset + bytes_left.min(RECORD_HEAD_BYTES))?;
+            let end = match record_bytes(head) {
+                Some(size) if size <= bytes_left => offset + size,
+                _ => return Err(changed()),
+            };
             let (record, after) = decode_record(segment.bytes(offset, end)?, chain, payload_of)
                 .ok_or_else(changed)?;
-            let place = Place {
+            let location = Location {
                 segment: self.segment,
                 offset: offset as u32,
                 chain,
             };
             self.replay
-                .take(record, place)
+                .apply(record, location)
                 .map_err(|what| Failure::Damaged(end, what))?;
-            (self.position.end, self.position.chain) = (end, after);
+            self.position.end = end;
+            self.position.chain = after;
         }
         Ok(())
     }
 
     /// Check the padding after a group, and return the next group's offset.
-    fn padding(&self, segment: &mut Segment) -> Result<usize, Failure> {
+    fn skip_padding(&self, segment: &mut Segment) -> Result<usize, Failure> {
         let end = self.position.end;
         if segment
             .bytes(end, align(end))?
