@@ -26,20 +26,19 @@ fn names<'py>(py: Python<'py>, table: &Table, names: &Names) -> PyResult<Bound<'
 
 /// Return a ticket as a tuple with the fields of `TicketRecord`.
 fn ticket_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Bound<'py, PyTuple>> {
-    let it = &table.tickets[number];
-    let (keys, label) = (
-        names(py, table, &it.keys)?,
-        PyBytes::new(py, table.label_of(number)),
-    );
-    let (owner, client) = (id(py, it.owner), id(py, it.client));
+    let ticket = &table.tickets[number];
+    let keys = names(py, table, &ticket.keys)?;
+    let label = PyBytes::new(py, table.label_of(number));
+    let owner = id(py, ticket.owner);
+    let client = id(py, ticket.client);
     (
-        it.token,
+        ticket.token,
         keys,
         owner,
         client,
-        it.began_ns,
+        ticket.began_ns,
         table.lease_end(number),
-        it.keys.limit(),
+        ticket.keys.limit(),
         label,
     )
         .into_pyobject(py)
@@ -47,27 +46,27 @@ fn ticket_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Boun
 
 /// Return a waiter's index and fields as a tuple.
 fn waiter_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Bound<'py, PyTuple>> {
-    let it = &table.waiters[number];
+    let waiter = &table.waiters[number];
     let link = table
         .links
-        .get(it.link)
+        .get(waiter.link)
         .map(|link| (link.term, link.number));
-    let keys = names(py, table, &it.keys)?;
+    let keys = names(py, table, &waiter.keys)?;
     (
         number,
-        it.joined,
-        id(py, it.client),
+        waiter.joined,
+        id(py, waiter.client),
         keys,
         link,
-        it.arrived_ns,
-        it.wait_end_ns,
-        it.keys.limit(),
+        waiter.arrived_ns,
+        waiter.wait_end_ns,
+        waiter.keys.limit(),
     )
         .into_pyobject(py)
 }
 
-fn histogram(of: &Histogram) -> (Vec<u64>, u128) {
-    (of.counts.to_vec(), of.sum_ns)
+fn histogram(times: &Histogram) -> (Vec<u64>, u128) {
+    (times.counts.to_vec(), times.sum_ns)
 }
 
 /// Return the token, client and limit of a key's oldest ticket, or None.
@@ -81,7 +80,7 @@ pub fn oldest_of<'py>(
     Ok(table
         .tickets
         .get(table.ticket_of(key))
-        .map(|it| (it.token, id(py, it.client), it.keys.limit())))
+        .map(|ticket| (ticket.token, id(py, ticket.client), ticket.keys.limit())))
 }
 
 /// Return when the oldest of all tickets was granted, or None.
@@ -122,7 +121,7 @@ pub fn slot_of(
     let (attached, detached) = table
         .queues
         .get(cell.queue)
-        .map_or((0, 0), |it| (it.attached(), it.detached));
+        .map_or((0, 0), |queue| (queue.attached(), queue.detached));
     Ok(Some(match table.holders_with(cell.ticket) {
         Some(holders) => (
             attached,
@@ -167,7 +166,10 @@ pub fn waiters<'py>(
     let table = table.read()?;
     let mut next = table.line.first;
     if let Some((number, joined)) = place {
-        let found = table.waiters.get(number).filter(|it| it.joined == joined);
+        let found = table
+            .waiters
+            .get(number)
+            .filter(|waiter| waiter.joined == joined);
         next = found
             .ok_or_else(|| PyLookupError::new_err("the waiter has left"))?
             .after;
@@ -226,8 +228,8 @@ pub fn counts<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDi
         ended.set_item(reason, count)?;
     }
     let waits = PyDict::new(py);
-    for (name, of) in WAITS.iter().zip(&table.counts.waits) {
-        waits.set_item(name, histogram(of))?;
+    for (name, times) in WAITS.iter().zip(&table.counts.waits) {
+        waits.set_item(name, histogram(times))?;
     }
     let longest = table
         .queues

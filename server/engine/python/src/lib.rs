@@ -1,4 +1,5 @@
-//! The Ticketing server's compiled lock table, used by `ticketing_server/table/compiled.py`.
+//! The extension module `ticketing_engine`, through which the Python server uses the Rust lock
+//! table. It converts arguments, results and panics, and has no locking rules of its own.
 
 mod inspect;
 
@@ -15,13 +16,14 @@ use ticketing_table::table::{Limits, Table, SHARING_VERSION, TABLE_VERSION};
 use ticketing_table::trim::Trims;
 use ticketing_table::wire::{self, Frame};
 
-/// A lock table. Its methods correspond to those of `ticketing_server.table.python.lock_table.LockTable`.
+/// A lock table, as a Python object.
 #[pyclass(name = "Table", module = "ticketing_engine")]
 struct PyTable {
     table: Table,
+    /// The buffer that payloads are parsed into. It is reused to avoid allocations.
     batch: Batch,
-    /// Whether a panic interrupted a table update.
-    is_half_changed: bool,
+    /// Whether a panic interrupted a table update. If so, `read` and `change` fail from then on.
+    is_poisoned: bool,
     trims: Trims,
 }
 
@@ -30,13 +32,13 @@ impl PyTable {
         PyTable {
             table,
             batch: Batch::default(),
-            is_half_changed: false,
+            is_poisoned: false,
             trims: Trims::default(),
         }
     }
 
     fn read(&self) -> PyResult<&Table> {
-        if self.is_half_changed {
+        if self.is_poisoned {
             return Err(PyRuntimeError::new_err(
                 "the lock table failed in the middle of a change",
             ));
@@ -48,11 +50,12 @@ impl PyTable {
     /// converted to an exception that stops the server.
     fn change<T>(&mut self, change: impl FnOnce(&mut Table, &mut Batch) -> T) -> PyResult<T> {
         self.read()?;
-        self.is_half_changed = true;
-        let (table, batch) = (&mut self.table, &mut self.batch);
+        self.is_poisoned = true;
+        let table = &mut self.table;
+        let batch = &mut self.batch;
         let result = catch_unwind(AssertUnwindSafe(|| change(table, batch)))
             .map_err(|_| PyRuntimeError::new_err("the lock table failed; see the message above"))?;
-        self.is_half_changed = false;
+        self.is_poisoned = false;
         Ok(result)
     }
 
@@ -149,10 +152,12 @@ impl PyTable {
         Ok(())
     }
 
-    /// Return the number of complete requests in the data and their total size in bytes. Return None
-    /// if the data contains a ping, or a frame that is invalid for the connection or the table.
+    /// Return the number of complete requests in the data and their total size in bytes. Return
+    /// None if the data contains a ping, or a frame that is invalid for the connection or the
+    /// table.
     fn count_requests(&self, data: &[u8], may_share: bool) -> Option<(usize, usize)> {
-        let (mut count, mut at) = (0, 0);
+        let mut count = 0;
+        let mut at = 0;
         loop {
             match wire::frame(
                 data,
@@ -160,7 +165,10 @@ impl PyTable {
                 data.len(),
                 may_share && self.table.version >= SHARING_VERSION,
             ) {
-                Frame::Request(_, length) => (count, at) = (count + 1, at + length),
+                Frame::Request(_, length) => {
+                    count += 1;
+                    at += length;
+                }
                 Frame::Incomplete => return Some((count, at)),
                 Frame::Ping(_) | Frame::Invalid => return None,
             }
@@ -241,7 +249,8 @@ impl PyTable {
     }
 
     /// Remove and return the pending events. Each event has a name. A ticket event also has the
-    /// keys, token, client and hold time, and a reason if the ticket is slow. A limit event has the limit.
+    /// keys, token, client and hold time, and a reason if the ticket is slow. A limit event has the
+    /// limit.
     fn take_events<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         let events = PyList::empty(py);
         for event in std::mem::take(&mut self.table.counts.events) {
@@ -277,7 +286,7 @@ impl PyTable {
         self.table.wake_at()
     }
 
-    /// The work done for the last batch of requests, in the units of `LockTable.work`.
+    /// The approximate cost of the last batch: its commands plus the keys that it processed.
     #[getter]
     fn work(&self) -> usize {
         self.table.work + self.table.requests
@@ -315,9 +324,10 @@ impl PyTable {
 #[derive(Default)]
 struct Inbox {
     batch: Batch,
-    rests: HashMap<u64, Vec<u8>>,
+    /// The start of an incomplete frame, by connection number.
+    partial_frames: HashMap<u64, Vec<u8>>,
     /// The connections with a protocol version below 5.
-    older: HashSet<u64>,
+    without_sharing: HashSet<u64>,
 }
 
 #[pymethods]
@@ -336,16 +346,18 @@ impl Inbox {
         number: u64,
         data: &[u8],
     ) -> Option<(Bound<'py, PyBytes>, Bound<'py, PyBytes>)> {
-        let (mut rest, mut pongs) = (Vec::new(), Vec::new());
-        if !self.rests.is_empty() {
-            rest = self.rests.remove(&number).unwrap_or_default();
+        let mut rest = Vec::new();
+        let mut pongs = Vec::new();
+        if !self.partial_frames.is_empty() {
+            rest = self.partial_frames.remove(&number).unwrap_or_default();
         }
-        let may_share = self.older.is_empty() || !self.older.contains(&number);
+        let may_share = self.without_sharing.is_empty() || !self.without_sharing.contains(&number);
         let is_valid = self
             .batch
             .feed(number, may_share, data, &mut rest, &mut pongs);
         if is_valid && !rest.is_empty() {
-            self.rests.insert(number, std::mem::take(&mut rest));
+            self.partial_frames
+                .insert(number, std::mem::take(&mut rest));
         }
         (!is_valid || !pongs.is_empty())
             .then(|| (PyBytes::new(py, &pongs), PyBytes::new(py, &rest)))
@@ -354,19 +366,20 @@ impl Inbox {
     /// Add a connection. `body` is the body of its `CONNECT` run.
     fn connect(&mut self, number: u64, body: &[u8], may_share: bool) -> PyResult<()> {
         if !may_share {
-            self.older.insert(number);
+            self.without_sharing.insert(number);
         }
         self.add(number, batch::CONNECT, &[body])
     }
 
     /// Record that a connection has closed.
     fn detach(&mut self, number: u64) -> PyResult<()> {
-        self.rests.remove(&number);
-        self.older.remove(&number);
+        self.partial_frames.remove(&number);
+        self.without_sharing.remove(&number);
         self.add(number, batch::DETACH, &[])
     }
 
-    /// Queue version 3 requests, as encoded by `ticketing_server.protocol.commands.encode_commands`.
+    /// Queue version 3 requests, as encoded by
+    /// `ticketing_server.protocol.commands.encode_commands`.
     fn version_3(&mut self, number: u64, requests: &[u8]) -> PyResult<()> {
         self.add(number, batch::COMMANDS, &[requests])
     }

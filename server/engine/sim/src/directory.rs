@@ -16,8 +16,8 @@ use crate::values::{class, field, Object};
 pub struct PyDirectory {
     object: Py<PyAny>,
     label: String,
-    /// An exception other than `OSError`, such as a simulated power cut. Rust sees only a failed call, and
-    /// might clean up after it, so no later call reaches the directory.
+    /// An exception other than `OSError`, such as a simulated power cut. Rust sees only a failed
+    /// call, and might clean up after it, so no later call reaches the directory.
     fatal: Mutex<Option<PyErr>>,
     /// The file that was read last, because Python can only read whole files.
     cached: Mutex<Option<(String, PyBackedBytes)>>,
@@ -29,7 +29,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl PyDirectory {
     pub fn new(object: &Object) -> PyResult<Arc<Self>> {
-        let (label, object) = (field!(object, label), object.clone().unbind());
+        let label = field!(object, label);
+        let object = object.clone().unbind();
         Ok(Arc::new(PyDirectory {
             object,
             label,
@@ -38,7 +39,8 @@ impl PyDirectory {
         }))
     }
 
-    /// Run code that uses this directory. A fatal exception is raised even if that code has ignored it.
+    /// Run code that uses this directory. A fatal exception is raised even if that code has ignored
+    /// it.
     pub fn run<T>(&self, call: impl FnOnce() -> T) -> PyResult<T> {
         let result = guarded(call);
         // Others may change the files before the next call.
@@ -59,25 +61,19 @@ impl PyDirectory {
             return Err(ended());
         }
         Python::attach(|py| {
-            self.object
-                .bind(py)
-                .call_method1(method, arguments)
-                .and_then(convert)
-                .map_err(|error| {
-                    match error
-                        .value(py)
-                        .getattr("errno")
-                        .and_then(|number| number.extract())
-                    {
-                        Ok(number) if error.is_instance_of::<PyOSError>(py) => {
-                            io::Error::from_raw_os_error(number)
-                        }
-                        _ => {
-                            *lock(&self.fatal) = Some(error);
-                            ended()
-                        }
+            let result = self.object.bind(py).call_method1(method, arguments);
+            result.and_then(convert).map_err(|error| {
+                let errno = error.value(py).getattr("errno");
+                match errno.and_then(|number| number.extract()) {
+                    Ok(number) if error.is_instance_of::<PyOSError>(py) => {
+                        io::Error::from_raw_os_error(number)
                     }
-                })
+                    _ => {
+                        *lock(&self.fatal) = Some(error);
+                        ended()
+                    }
+                }
+            })
         })
     }
 
@@ -141,7 +137,8 @@ impl Directory for PyDirectory {
     }
 }
 
-/// Only an error of the directory itself becomes an `OSError`, which the simulator takes for a failed disk.
+/// Only an error of the directory itself becomes an `OSError`, which the simulator takes for a
+/// failed disk.
 pub fn io_error(error: io::Error) -> PyErr {
     match error.raw_os_error() {
         Some(number) => PyOSError::new_err((number, explain(&error))),

@@ -1,5 +1,5 @@
-//! Lets the simulator and the tests call `ticketing-node` with the Python server's own value classes.
-//! `server/sim/ticketing_rust_node.pyi` describes the module.
+//! Lets the simulator and the tests call `ticketing-node` with the Python server's own value
+//! classes. `server/sim/ticketing_rust_node.pyi` describes the module.
 
 mod directory;
 mod node;
@@ -27,7 +27,8 @@ use crate::values::{As, Object};
 
 pyo3::create_exception!(ticketing_rust_node, Panic, PyException);
 
-/// Run Rust code that may panic. PyO3's own exception is no `Exception`, so it would end a whole run of seeds.
+/// Run Rust code, and turn a panic into `Panic`. PyO3's own exception doesn't derive from
+/// `Exception`, so it would end a whole run of seeds.
 fn guarded<T>(call: impl FnOnce() -> T) -> PyResult<T> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|payload| {
         let text = payload
@@ -38,7 +39,8 @@ fn guarded<T>(call: impl FnOnce() -> T) -> PyResult<T> {
     })
 }
 
-/// Draw from a Python iterator. It must not refer to its user, because the collector can't see that cycle.
+/// Draw from a Python iterator. It must not refer to its user, because the collector can't see that
+/// cycle.
 fn entropy_of(numbers: &Object) -> Entropy {
     let numbers = numbers.clone().unbind();
     Box::new(move || {

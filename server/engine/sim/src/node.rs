@@ -1,4 +1,5 @@
-//! A whole node with its interpreter. Its methods are named as those of the Python node.
+//! Lets the simulator drive a whole Rust node. The simulator supplies the clocks, random numbers,
+//! disk and network, and gets the node's I/O back as a list of calls.
 
 use std::cell::{Cell, RefCell};
 use std::mem::take;
@@ -33,10 +34,11 @@ use crate::{entropy_of, guarded};
 /// The simulator's tables are small, and their copies must still take several turns.
 const STEP_BYTES: usize = 100;
 
+/// A simulated client socket.
 #[derive(Default)]
 pub struct Socket {
     /// How much of the connection's unsent output `take_outputs` has already returned.
-    shown: usize,
+    returned_bytes: usize,
 }
 
 type Node = ClusterNode<Socket>;
@@ -48,10 +50,14 @@ pub struct PyNode {
     interpreter: Interpreter,
     directory: Arc<PyDirectory>,
     reader: Reader,
+    /// The simulated wall clock, which `end_turn` sets and the node reads.
     wall_ms: Rc<Cell<u64>>,
+    /// The node's log lines.
     lines: Receiver<String>,
-    /// The entries of the last `apply`. A snapshot in the same call may have removed them from the log.
+    /// The entries of the last `apply`. A snapshot in the same call may have removed them from the
+    /// log.
     applied: Vec<Entry>,
+    /// How many evicted payloads were read from the disk for peers since `take_refilled`.
     refilled: usize,
 }
 
@@ -60,7 +66,8 @@ impl PyNode {
         guarded(|| call(&mut self.node.borrow_mut()))
     }
 
-    /// Call the dispatcher with the handle of a connection that has not been removed.
+    /// Call the dispatcher with the handle of a connection that has not been removed. The handle is
+    /// the low 32 bits of the connection number.
     fn on_connection<T>(&self, number: u64, call: impl FnOnce(&mut Node, u32) -> T) -> PyResult<T> {
         self.run(|node| {
             assert_eq!(
@@ -71,6 +78,7 @@ impl PyNode {
         })
     }
 
+    /// Run `call`, and return the I/O that it asked for.
     fn interpret<'py>(
         &mut self,
         py: Python<'py>,
@@ -119,7 +127,8 @@ impl PyNode {
                 ..policy
             },
         };
-        let ((writer, lines), wall_ms) = (channel(), Rc::new(Cell::new(0)));
+        let (writer, lines) = channel();
+        let wall_ms = Rc::new(Cell::new(0));
         let clock = wall_ms.clone();
         let surroundings = Surroundings {
             limits: Limits::default(),
@@ -134,10 +143,8 @@ impl PyNode {
             ids: entropy_of(entropy),
             wall_ms: Box::new(move || clock.get()),
         };
-        let (restored, file) = (
-            store.opened.restored.clone(),
-            store.opened.snapshot_file.as_deref(),
-        );
+        let restored = store.opened.restored.clone();
+        let file = store.opened.snapshot_file.as_deref();
         let node = guarded(|| Node::new(settings, restored, file, surroundings, now_ns))?;
         Ok(PyNode {
             node: Rc::new(RefCell::new(node.map_err(PyValueError::new_err)?)),
@@ -232,7 +239,8 @@ impl PyNode {
         py: Python<'py>,
         now_ns: u64,
     ) -> PyResult<(Option<u64>, Vec<Call<'py>>)> {
-        let (mut due_ns, mut entries) = (NEVER, Vec::new());
+        let mut due_ns = NEVER;
+        let mut entries = Vec::new();
         let calls = self.interpret(py, |node, interpreter, io| {
             entries = node
                 .raft()
@@ -396,13 +404,15 @@ impl PyNode {
         self.on_connection(number, |node, handle| node.serving.announce(handle))
     }
 
+    /// Return the number, the new output and the way to close for each connection that has changed.
     fn take_outputs(&self) -> PyResult<Vec<(u64, Vec<u8>, &'static str)>> {
         self.run(|node| {
             let next = || {
                 let handle = node.serving.next_with_news()?;
                 let connection = &mut node.serving.connections[handle];
                 let (socket, output) = connection.output();
-                let data = output[std::mem::replace(&mut socket.shown, output.len())..].to_vec();
+                let data = output[socket.returned_bytes..].to_vec();
+                socket.returned_bytes = output.len();
                 let close = match connection.state {
                     State::Lingering { .. } => "linger",
                     State::Closed => "now",
@@ -416,7 +426,7 @@ impl PyNode {
 
     fn wrote(&self, number: u64, size: usize, is_blocked: bool, now_ns: u64) -> PyResult<()> {
         self.on_connection(number, |node, handle| {
-            node.serving.connections[handle].socket.shown -= size;
+            node.serving.connections[handle].socket.returned_bytes -= size;
             node.serving.wrote(handle, size, is_blocked, now_ns);
         })
     }

@@ -1,4 +1,4 @@
-//! The Raft core, with the methods of the Python class.
+//! Exposes the Raft core and its state, so that tests can run it in lockstep with the Python core.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -15,12 +15,13 @@ use crate::{entropy_of, guarded};
 
 type Tuple<'py> = Bound<'py, PyTuple>;
 
-/// Define a list of Python attributes, and a function that returns their counterparts in the same order.
+/// Define a list of Python attributes, and a function that returns their counterparts in the same
+/// order.
 macro_rules! state {
-    ($names:ident, $function:ident($it:ident: $type:ty), $($name:literal => $value:expr,)*) => {
+    ($names:ident, $function:ident($subject:ident: $type:ty), $($name:literal => $value:expr,)*) => {
         pub const $names: &[&str] = &[$($name),*];
 
-        fn $function<'py>(py: Python<'py>, $it: &$type) -> PyResult<Tuple<'py>> {
+        fn $function<'py>(py: Python<'py>, $subject: &$type) -> PyResult<Tuple<'py>> {
             PyTuple::new(py, [$($value.to_python(py)?),*])
         }
     };
@@ -120,6 +121,7 @@ impl PyRaft {
         raft.map(PyRaft).map_err(PyValueError::new_err)
     }
 
+    /// Return the values of `RAFT_STATE`, each peer's id and `PEER_STATE`, and the next wake time.
     fn state<'py>(&self, py: Python<'py>) -> PyResult<Tuple<'py>> {
         guarded(|| {
             let peers = self

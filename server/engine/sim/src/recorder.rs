@@ -1,4 +1,5 @@
-//! A `NodeIo` that records its calls. Python plays them afterwards, when it may call the node again.
+//! A `NodeIo` that records its calls. Python plays them afterwards, when it may call the node
+//! again.
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;

@@ -74,11 +74,13 @@ impl PyStore {
         entropy: &Object,
         sizes: As<Sizes>,
     ) -> PyResult<Object<'py>> {
-        let (py, directory) = (directory.py(), PyDirectory::new(directory)?);
+        let py = directory.py();
+        let directory = PyDirectory::new(directory)?;
         let opened =
             directory.run(|| Store::open(directory.clone(), &mut *entropy_of(entropy), sizes.0))?;
         let opened = open_result(py, opened)?;
-        let (mut restored, file) = (opened.restored.clone(), opened.snapshot_file.clone());
+        let mut restored = opened.restored.clone();
+        let file = opened.snapshot_file.clone();
         let mut store = PyStore { opened, directory };
         store.run(|store| refill(&mut restored.entries, store.reader()))?;
         let identity = store.identity();
@@ -175,7 +177,8 @@ impl PyStore {
 
 #[pyfunction]
 pub fn refuse_if_stopped(directory: &Object) -> PyResult<()> {
-    let (py, directory) = (directory.py(), PyDirectory::new(directory)?);
+    let py = directory.py();
+    let directory = PyDirectory::new(directory)?;
     open_result(
         py,
         directory.run(|| stop_files::refuse_if_stopped(&*directory))?,

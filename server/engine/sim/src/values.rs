@@ -245,8 +245,8 @@ impl FromPython for Payload {
     }
 }
 
-// Python has no `cached_bytes` or `step_bytes`, and says "never" with a negative `copy_cost`. Its `bytes_max` limits the memory of
-// payloads, which the Rust node evicts.
+// Python has no `cached_bytes` or `step_bytes`, and says "never" with a negative `copy_cost`. Its
+// `bytes_max` limits the memory of payloads, which the Rust node evicts.
 
 impl ToPython for SnapshotPolicy {
     fn to_python<'py>(&self, py: Python<'py>) -> PyResult<Object<'py>> {

@@ -1,4 +1,5 @@
-//! The read-only views of `server/sim/ticketing_sim/node_view.py`. They follow the node as it changes.
+//! The read-only views of `server/sim/ticketing_sim/node_view.py`. They follow the node as it
+//! changes.
 
 use pyo3::prelude::*;
 use ticketing_node::raft::configuration::Configuration;

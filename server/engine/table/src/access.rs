@@ -1,4 +1,4 @@
-//! Checks keys against a connection's prefix. See `ticketing_server/table/python/access.py`.
+//! Confines a connection to the keys that begin with the prefix of its secret.
 
 use std::fmt::Write;
 
@@ -10,7 +10,12 @@ use crate::wire::{self, Command};
 
 impl Table {
     /// Answer a request with `forbidden` if it names a key outside the prefix, and say if it does.
-    pub(crate) fn forbids(&mut self, link: u32, command: &Command, data: &[u8]) -> bool {
+    pub(crate) fn refuse_if_forbidden(
+        &mut self,
+        link: u32,
+        command: &Command,
+        data: &[u8],
+    ) -> bool {
         let prefix = self.links[link].prefix();
         if command.keys(data).all(|key| key.starts_with(prefix)) {
             return false;
@@ -30,7 +35,8 @@ impl Table {
         true
     }
 
-    /// Whether a set has a key outside the prefix. `forbids` has checked the key that was named.
+    /// Whether a set has a key outside the prefix. `refuse_if_forbidden` has checked the key that
+    /// was named.
     #[inline(always)]
     pub(crate) fn is_outside(&self, link: u32, keys: &Names) -> bool {
         let Names::Several(cells) = keys else {
@@ -43,6 +49,7 @@ impl Table {
                 .all(|&cell| self.keys.bytes(cell).starts_with(prefix))
     }
 
+    /// Reply with `forbidden`. `keys` are those that the request named, for the log event.
     #[cold]
     pub(crate) fn forbid<'a>(
         &mut self,
@@ -69,6 +76,6 @@ impl Table {
         self.counts.forbidden += 1;
         let client = self.links[link].client;
         self.counts
-            .tell(|| Event::Forbidden(keys.into_iter().map(Vec::from).collect(), client));
+            .report(|| Event::Forbidden(keys.into_iter().map(Vec::from).collect(), client));
     }
 }

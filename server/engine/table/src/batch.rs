@@ -1,24 +1,37 @@
-//! A batch of requests for the lock table, as encoded by `ticketing_server/table/batches.py`. A
-//! batch is divided into runs: consecutive requests from one connection.
+//! The input of one turn, parsed from a log entry or, in memory mode, straight from the sockets.
+//!
+//! A batch is divided into *runs*: consecutive commands from one connection. In a log entry, each
+//! run has a header and a body, whose meaning depends on the run's kind.
 
 use std::collections::HashSet;
 
 use crate::constants_gen::{KEY_BYTES_MAX, LABEL_BYTES_MAX};
 use crate::wire::{self, Command, Frame};
 
+/// A run of version 4 or 5 frames, as they were received.
 pub const FRAMES: u8 = 0;
+/// A connection opens. The body is the client id, `Link::leaves`, and perhaps a label and a prefix.
 pub const CONNECT: u8 = 1;
+/// A connection has closed. The body is empty.
 pub const DETACH: u8 = 2;
+/// A run of version 3 requests, in the form that `wire::read_version_3` parses.
 pub const COMMANDS: u8 = 3;
+/// An operator's forced release, which has no connection. The body is the token and a key.
 pub const FORCED: u8 = 4;
+/// The size of a run's header: the connection number (8), the kind (1) and the body's length (4).
 pub const RUN_BYTES: usize = 13;
+/// The size of the client id and the flag that begin a `CONNECT` body.
 const CONNECT_BYTES: usize = 9;
 const TOKEN_BYTES: usize = 8;
-/// Room for the start of any frame that has one key.
+/// The capacity reserved for an incomplete frame. It suffices for any frame with one key.
 const REST_BYTES: usize = 256;
+/// The capacities that a cleared batch keeps at most, so that a burst doesn't pin its memory.
+const DATA_BYTES_KEPT: usize = 1 << 20;
+const COMMANDS_KEPT: usize = 1 << 15;
 
 /// Consecutive requests from one connection, as a range of `Batch::commands`.
 pub struct Run {
+    /// The connection number.
     pub number: u64,
     pub kind: u8,
     pub begin: usize,
@@ -29,12 +42,14 @@ pub struct Run {
 /// allocations during parsing.
 #[derive(Default)]
 pub struct Batch {
+    /// The bytes that each `Command::tail` refers to.
     pub data: Vec<u8>,
     pub runs: Vec<Run>,
     pub commands: Vec<Command>,
 }
 
-/// Read the label and the prefix that follow the fixed fields of a `CONNECT` run, if they are valid.
+/// Read the label and the prefix that follow the fixed fields of a `CONNECT` run, if they are
+/// valid.
 pub(crate) fn label_and_prefix(more: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&length, more) = more.split_first()?;
     let (label, more) = more.split_at_checked(length.into())?;
@@ -48,8 +63,8 @@ impl Batch {
         self.data.clear();
         self.runs.clear();
         self.commands.clear();
-        self.data.shrink_to(1 << 20);
-        self.commands.shrink_to(1 << 15);
+        self.data.shrink_to(DATA_BYTES_KEPT);
+        self.commands.shrink_to(COMMANDS_KEPT);
     }
 
     /// Parse a log entry's payload. `is_known` reports whether a connection exists. Requests from
@@ -63,13 +78,15 @@ impl Batch {
     ) -> Result<(), String> {
         self.clear();
         self.data.extend_from_slice(payload);
-        let (mut begun, mut ended) = (HashSet::new(), HashSet::new());
+        let mut begun = HashSet::new();
+        let mut ended = HashSet::new();
         let mut at = 0;
         while at < payload.len() {
             if payload.len() - at < RUN_BYTES {
                 return Err("a run can't be read: it ends inside its head".into());
             }
-            let (number, kind) = (wire::u64_at(payload, at), payload[at + 8]);
+            let number = wire::u64_at(payload, at);
+            let kind = payload[at + 8];
             let length = wire::u32_at(payload, at + 9) as usize;
             at += RUN_BYTES;
             if payload.len() - at < length {
@@ -80,8 +97,11 @@ impl Batch {
             if ended.contains(&number) {
                 return Err(format!("connection {number} continues after it has ended"));
             }
-            if kind == CONNECT && (is_known(number) || !begun.insert(number)) {
-                return Err(format!("connection {number} begins twice"));
+            if kind == CONNECT {
+                let is_new = !is_known(number) && begun.insert(number);
+                if !is_new {
+                    return Err(format!("connection {number} begins twice"));
+                }
             }
             if kind == DETACH {
                 ended.insert(number);
@@ -107,7 +127,8 @@ impl Batch {
         rest: &mut Vec<u8>,
         pongs: &mut Vec<u8>,
     ) -> bool {
-        let (mut at, begin) = (self.data.len(), self.commands.len());
+        let mut at = self.data.len();
+        let begin = self.commands.len();
         self.data.append(rest);
         self.data.extend_from_slice(data);
         let end = self.data.len();
@@ -149,15 +170,15 @@ impl Batch {
         label: &[u8],
         prefix: &[u8],
     ) -> Result<(), String> {
-        let lengths = [label.len() as u8, prefix.len() as u8];
+        let leaves = false;
         self.push(
             number,
             CONNECT,
             &[
                 &client.to_be_bytes(),
-                &[0, lengths[0]],
+                &[u8::from(leaves), label.len() as u8],
                 label,
-                &lengths[1..],
+                &[prefix.len() as u8],
                 prefix,
             ],
         )
@@ -187,7 +208,8 @@ impl Batch {
             FRAMES => wire::read_frames(&self.data, at, end, may_share, &mut self.commands),
             COMMANDS => wire::read_version_3(&self.data, at, end, &mut self.commands),
             CONNECT if body.len() >= CONNECT_BYTES => {
-                let (client, tail) = (wire::u64_at(body, 0), (at as u32 + 8, end as u32));
+                let client = wire::u64_at(body, 0);
+                let tail = (at as u32 + 8, end as u32);
                 self.commands.push(Command {
                     operand: client,
                     tail,

@@ -1,36 +1,43 @@
-//! Executes requests. See `ticketing_server/table/python/lock_table.py`.
+//! Applies a batch, with one method for each kind of command. `waiters` decides who gets the keys
+//! that a command frees.
+//!
+//! The methods that execute a command and return `bool` return false if it violates the protocol.
+//! The rest of that connection's requests are then ignored.
 
 use std::collections::HashMap;
 
 use crate::batch::{label_and_prefix, Batch, COMMANDS, CONNECT, FORCED, FRAMES};
 use crate::constants_gen::{DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_LEASE_TOO_LONG, LEASE_MS_MAX};
-use crate::counts::{Answer, End, Event, Op};
+use crate::counts::{Answer, End, Event, Op, WaitOutcome};
 use crate::keys::Names;
 use crate::queues::{Link, Waiter};
 use crate::slab::NONE;
 use crate::table::{Table, MS};
 use crate::wire::{self, Command, LEASE_BYTES, LIMIT_BYTES, SET_KEYS_MAX};
 
+/// The most waiters with the same client id and request id. A correct client never reuses an id,
+/// but one that did could otherwise make lookups slow.
 const WAITERS_PER_REQUEST_ID: usize = 16;
 
-/// The keys in a request, and their cells in the key table. A key has a cell only if it is held or
-/// has waiters.
-struct Named<'a> {
+/// The keys in a request, and their cells. A cell is `NONE` if its key has no holder or waiter.
+/// Only the first `count` items of each array are used.
+struct RequestKeys<'a> {
     keys: [&'a [u8]; SET_KEYS_MAX],
     cells: [u32; SET_KEYS_MAX],
     count: usize,
 }
 
-impl<'a> Named<'a> {
+impl<'a> RequestKeys<'a> {
     #[inline(always)]
     fn one(key: &'a [u8], cell: u32) -> Self {
-        let mut named = Named {
+        let mut requested = RequestKeys {
             keys: [b""; SET_KEYS_MAX],
             cells: [NONE; SET_KEYS_MAX],
             count: 1,
         };
-        (named.keys[0], named.cells[0]) = (key, cell);
-        named
+        requested.keys[0] = key;
+        requested.cells[0] = cell;
+        requested
     }
 
     fn cells(&self) -> &[u32] {
@@ -53,8 +60,8 @@ impl Table {
         let links = self.find_links(batch, term);
         self.work = 0;
         self.requests = 0;
-        self.sharing.further = 0;
-        self.is_behind = false;
+        self.sharing.further_grants = 0;
+        self.has_overdue_leases = false;
         if now >= self.wake_at() {
             self.advance(now);
         }
@@ -70,11 +77,11 @@ impl Table {
             self.execute_run(link, commands, &batch.data, now);
         }
         self.spare.run_links = links;
-        self.tidy_deadlines();
+        self.prune_deadlines();
     }
 
-    /// Find or create the connection record (`Link`) for each group of commands (`Run`) in the
-    /// batch. This is done before any command is executed.
+    /// Return the link of each run, creating those of new connections. The link is `NONE` for a
+    /// forced release or an unknown connection. All are marked dirty, so that no command frees one.
     fn find_links(&mut self, batch: &Batch, term: u64) -> Vec<u32> {
         let mut begun = HashMap::new();
         let mut links = std::mem::take(&mut self.spare.run_links);
@@ -103,27 +110,29 @@ impl Table {
                 .copied()
                 .unwrap_or(NONE);
             if link != NONE {
-                self.touch(link);
+                self.mark_dirty(link);
             }
             links.push(link);
         }
         links
     }
 
+    /// Execute one connection's commands in order, on the fast path whenever possible.
     #[inline(never)]
     fn execute_run(&mut self, link: u32, mut commands: &[Command], data: &[u8], now: u64) {
         let is_restricted = link != NONE && !self.links[link].prefix().is_empty();
-        let may_be_plain = link != NONE && !self.is_behind;
+        let may_use_fast_path = link != NONE && !self.has_overdue_leases;
         while !commands.is_empty() {
-            let (done, cell) = if may_be_plain {
-                self.execute_plain(link, commands, data, now)
+            let (done, cell) = if may_use_fast_path {
+                self.execute_fast(link, commands, data, now)
             } else {
                 (0, None)
             };
             let [command, rest @ ..] = &commands[done..] else {
                 return;
             };
-            let goes_on = match cell {
+            // The fast path looks up only acquires and releases, and only within the prefix.
+            let is_valid = match cell {
                 Some(cell) if command.op == wire::ACQUIRE => {
                     self.acquire_one(link, command, command.tail(data), cell, now)
                 }
@@ -132,11 +141,16 @@ impl Table {
                     true
                 }
                 None => {
-                    (is_restricted && self.forbids(link, command, data))
-                        || self.execute(link, command, data, now)
+                    let was_refused =
+                        is_restricted && self.refuse_if_forbidden(link, command, data);
+                    if was_refused {
+                        true
+                    } else {
+                        self.execute(link, command, data, now)
+                    }
                 }
             };
-            commands = if goes_on { rest } else { &[] };
+            commands = if is_valid { rest } else { &[] };
         }
     }
 
@@ -151,7 +165,7 @@ impl Table {
             ..
         } = *command;
         let tail = command.tail(data);
-        if self.is_behind {
+        if self.has_overdue_leases {
             self.end_overdue_for(link, command, data, now);
         }
         match op {
@@ -159,28 +173,22 @@ impl Table {
                 return self.acquire_one(link, command, tail, self.keys.find(tail), now)
             }
             wire::ACQUIRE_SET => {
-                let named = self.named(tail);
-                return self.acquire(link, request_id, operand, &named, 1, now);
+                let requested = self.look_up_set(tail);
+                return self.acquire(link, request_id, operand, &requested, 1, now);
             }
             wire::ACQUIRE_LIMITED => {
                 let key = &tail[LIMIT_BYTES..];
-                let named = Named::one(key, self.keys.find(key));
-                return self.acquire(
-                    link,
-                    request_id,
-                    operand,
-                    &named,
-                    wire::u16_at(tail, 0),
-                    now,
-                );
+                let requested = RequestKeys::one(key, self.keys.find(key));
+                let limit = wire::u16_at(tail, 0);
+                return self.acquire(link, request_id, operand, &requested, limit, now);
             }
             wire::INSPECT => self.inspect(link, request_id, tail, now),
             wire::RELEASE => self.release(link, request_id, operand, self.keys.find(tail), now),
             wire::EXTEND => return self.extend(link, request_id, operand, tail, now),
             wire::CANCEL => self.cancel(link, request_id, operand, tail, now),
             wire::RELEASE_KEYS => {
-                let named = self.named(tail);
-                self.release_keys(link, request_id, operand, &named, now);
+                let requested = self.look_up_set(tail);
+                self.release_keys(link, request_id, operand, &requested, now);
             }
             wire::CONNECT => self.connect(link),
             wire::DISCONNECT => self.disconnect(link, now),
@@ -197,11 +205,11 @@ impl Table {
         };
         let own = match command.op {
             wire::ACQUIRE | wire::ACQUIRE_SET | wire::ACQUIRE_LIMITED => {
-                self.owned(cell, self.links[link].client, command.request_id)
+                self.ticket_of_request(cell, self.links[link].client, command.request_id)
             }
-            wire::CANCEL => self.owned(cell, self.links[link].client, command.operand),
+            wire::CANCEL => self.ticket_of_request(cell, self.links[link].client, command.operand),
             wire::INSPECT => NONE,
-            _ => self.held(cell, command.operand),
+            _ => self.ticket_with_token(cell, command.operand),
         };
         if self.holders_with(own).is_some() && self.lease_end(own) <= now {
             self.lease_over(own, now);
@@ -211,18 +219,19 @@ impl Table {
 
     // Keys
 
-    fn named<'a>(&self, tail: &'a [u8]) -> Named<'a> {
-        let mut named = Named {
+    /// Look up the keys of an encoded set.
+    fn look_up_set<'a>(&self, tail: &'a [u8]) -> RequestKeys<'a> {
+        let mut requested = RequestKeys {
             keys: [b""; SET_KEYS_MAX],
             cells: [NONE; SET_KEYS_MAX],
             count: 0,
         };
         for key in wire::keys(tail) {
-            named.keys[named.count] = key;
-            named.cells[named.count] = self.keys.find(key);
-            named.count += 1;
+            requested.keys[requested.count] = key;
+            requested.cells[requested.count] = self.keys.find(key);
+            requested.count += 1;
         }
-        named
+        requested
     }
 
     /// Whether the key can be granted to a new request with this limit immediately.
@@ -231,6 +240,7 @@ impl Table {
         cell == NONE || (self.has_room(cell, limit) && self.first_waiter(cell) == NONE)
     }
 
+    /// Append a reply that has only a request id, and count it.
     fn answer(&mut self, link: u32, op: u8, request_id: u64, counted: Op, answer: Answer) {
         wire::reply(&mut self.links[link].out, op, request_id, &[]);
         self.counts.count(counted, answer);
@@ -251,34 +261,37 @@ impl Table {
             link,
             command.request_id,
             command.operand,
-            &Named::one(key, cell),
+            &RequestKeys::one(key, cell),
             1,
             now,
         )
     }
 
+    /// Grant, queue or refuse an acquire request of any kind, unless it is a resend.
     #[inline(always)]
     fn acquire(
         &mut self,
         link: u32,
         request_id: u64,
         operand: u64,
-        named: &Named,
+        requested: &RequestKeys,
         limit: u16,
         now: u64,
     ) -> bool {
         let op = if limit > 1 {
             Op::AcquireLimited
         } else {
-            named.op(Op::Acquire, Op::AcquireSet)
+            requested.op(Op::Acquire, Op::AcquireSet)
         };
-        let (wait_ms, lease_ms) = ((operand >> 32) as u32, operand as u32);
+        let wait_ms = (operand >> 32) as u32;
+        let lease_ms = operand as u32;
         if lease_ms == 0 || lease_ms > LEASE_MS_MAX {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
         let client = self.links[link].client;
-        let held = self.owned(named.cells[0], client, request_id);
-        if held != NONE && self.tickets[held].keys.cells() == named.cells() {
+        let held = self.ticket_of_request(requested.cells[0], client, request_id);
+        if held != NONE && self.tickets[held].keys.cells() == requested.cells() {
+            // A resend of a granted request. Its lease restarts, but is never shortened.
             self.tickets.change(held, &self.keys).began_ns = now;
             self.set_lease_end(
                 held,
@@ -294,55 +307,65 @@ impl Table {
             return true;
         }
         let mut same_id = 0;
-        let again = self.waiters_of(client, request_id).find(|&waiter| {
+        let mut resent = None;
+        for waiter in self.waiters_of(client, request_id) {
             same_id += 1;
-            self.waiters[waiter].keys.cells() == named.cells()
-        });
-        if let Some(waiter) = again {
+            if self.waiters[waiter].keys.cells() == requested.cells() {
+                resent = Some(waiter);
+                break;
+            }
+        }
+        if let Some(waiter) = resent {
             self.attach(waiter, link, wait_ms, lease_ms, now);
             return true;
         }
+        // Resends are exempt from this limit, which may have been lowered since they were accepted.
         if u64::from(lease_ms) > self.limits.max_lease_ms() {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
         let is_free = self.grace_until.is_none()
-            && named.cells().iter().all(|&cell| self.is_free(cell, limit));
-        if (is_free || limit > 1) && (self.held_keys + named.count) as u64 > self.limits.held_keys()
+            && requested
+                .cells()
+                .iter()
+                .all(|&cell| self.is_free(cell, limit));
+        // A shared request is refused even if it would wait, because its grant adds a held key.
+        if (is_free || limit > 1)
+            && (self.held_keys + requested.count) as u64 > self.limits.held_keys()
         {
             self.overloaded(link, op, request_id, "held_keys", self.limits.held_keys());
         } else if is_free {
-            let keys = self.names(named, limit);
+            let keys = self.intern_keys(requested, limit);
             let token = self.hold(keys, client, request_id, lease_ms, now);
             wire::granted(&mut self.links[link].out, request_id, token, 0);
             self.counts.count(op, Answer::Granted);
         } else if wait_ms == 0 {
             self.answer(link, wire::TIMED_OUT, request_id, op, Answer::TimedOut);
-        } else if let Some((resource, most)) = self.reached_limit(named, same_id) {
+        } else if let Some((resource, most)) = self.reached_limit(requested, same_id) {
             self.overloaded(link, op, request_id, resource, most);
         } else {
-            let keys = self.names(named, limit);
-            let waiter = self.take_place(Waiter::new(client, request_id, keys, self.next_join));
+            let keys = self.intern_keys(requested, limit);
+            let waiter = self.enqueue(Waiter::new(client, request_id, keys, self.next_join));
             self.next_join += 1;
-            self.enter(waiter, link, wait_ms, lease_ms, now);
+            self.start_wait(waiter, link, wait_ms, lease_ms, now);
         }
         true
     }
 
     /// Return each key's cell number, creating any missing cells.
     #[inline(always)]
-    fn names(&mut self, named: &Named, limit: u16) -> Names {
-        let mut cells = named.cells;
-        for (cell, key) in cells.iter_mut().zip(&named.keys[..named.count]) {
+    fn intern_keys(&mut self, requested: &RequestKeys, limit: u16) -> Names {
+        let mut cells = requested.cells;
+        for (cell, key) in cells.iter_mut().zip(&requested.keys[..requested.count]) {
             if *cell == NONE {
                 *cell = self.keys.find_or_add(key);
             }
         }
-        Names::new(&cells[..named.count], limit)
+        Names::new(&cells[..requested.count], limit)
     }
 
     /// Handle a resent acquire request. The waiter keeps its place in the queue.
     fn attach(&mut self, waiter: u32, link: u32, wait_ms: u32, lease_ms: u32, now: u64) {
-        self.enter(waiter, link, wait_ms, lease_ms, now);
+        self.start_wait(waiter, link, wait_ms, lease_ms, now);
         if self.can_be_granted(waiter) {
             self.grant(waiter, now);
         } else if wait_ms == 0 {
@@ -352,7 +375,11 @@ impl Table {
 
     /// If adding a waiter would exceed a limit, return that limit's name and value. `same_id` is
     /// the number of waiters that the client already has with this request id.
-    fn reached_limit(&self, named: &Named, same_id: usize) -> Option<(&'static str, u64)> {
+    fn reached_limit(
+        &self,
+        requested: &RequestKeys,
+        same_id: usize,
+    ) -> Option<(&'static str, u64)> {
         let limit = self.limits.waiters();
         if self.waiters.len() as u64 >= limit {
             return Some(("waiters", limit));
@@ -363,7 +390,7 @@ impl Table {
                 self.queues[self.keys[cell].queue].len() as u64 >= limit
             }
         };
-        if named.cells().iter().any(is_full) {
+        if requested.cells().iter().any(is_full) {
             return Some(("waiters_per_key", limit));
         }
         (same_id >= WAITERS_PER_REQUEST_ID)
@@ -372,9 +399,10 @@ impl Table {
 
     // Release, extend and cancel
 
+    /// Release a whole ticket, given its token and any of its keys. Any client may do so.
     #[inline(never)]
     fn release(&mut self, link: u32, request_id: u64, token: u64, cell: u32, now: u64) {
-        let ticket = self.held(cell, token);
+        let ticket = self.ticket_with_token(cell, token);
         if ticket == NONE {
             self.answer(
                 link,
@@ -398,16 +426,24 @@ impl Table {
         }
     }
 
-    fn release_keys(&mut self, link: u32, request_id: u64, token: u64, named: &Named, now: u64) {
-        let op = named.op(Op::Release, Op::ReleaseSet);
-        let ticket = self.held(named.cells[0], token);
-        if ticket != NONE && self.tickets[ticket].keys.cells() == named.cells() {
+    /// Release a ticket for a version 3 client, which must name exactly the ticket's keys.
+    fn release_keys(
+        &mut self,
+        link: u32,
+        request_id: u64,
+        token: u64,
+        requested: &RequestKeys,
+        now: u64,
+    ) {
+        let op = requested.op(Op::Release, Op::ReleaseSet);
+        let ticket = self.ticket_with_token(requested.cells[0], token);
+        if ticket != NONE && self.tickets[ticket].keys.cells() == requested.cells() {
             self.answer(link, wire::RELEASED, request_id, op, Answer::Released);
             self.end_by(link, ticket, now, Vec::new());
-        } else if named
+        } else if requested
             .cells()
             .iter()
-            .any(|&cell| self.held(cell, token) != NONE)
+            .any(|&cell| self.ticket_with_token(cell, token) != NONE)
         {
             self.answer(link, wire::OTHER_KEYS, request_id, op, Answer::Error);
         } else {
@@ -415,12 +451,14 @@ impl Table {
         }
     }
 
+    /// Make a lease last at least the requested time from now. The sender becomes the client to
+    /// notify if the ticket is lost.
     fn extend(&mut self, link: u32, request_id: u64, token: u64, tail: &[u8], now: u64) -> bool {
         let lease_ms = wire::u32_at(tail, 0);
         if lease_ms == 0 || u64::from(lease_ms) > self.limits.max_lease_ms() {
             return self.refuse_lease(link, Op::Extend, request_id, lease_ms);
         }
-        let ticket = self.held(self.keys.find(&tail[LEASE_BYTES..]), token);
+        let ticket = self.ticket_with_token(self.keys.find(&tail[LEASE_BYTES..]), token);
         if ticket == NONE {
             self.answer(
                 link,
@@ -432,7 +470,7 @@ impl Table {
             if self.grace_until.is_none() && token < self.oldest_token {
                 let client = self.links[link].client;
                 self.counts
-                    .tell(|| Event::OldToken(tail[LEASE_BYTES..].to_vec(), token, client));
+                    .report(|| Event::OldToken(tail[LEASE_BYTES..].to_vec(), token, client));
             }
             return true;
         }
@@ -454,18 +492,20 @@ impl Table {
         true
     }
 
+    /// Undo the client's acquire request `acquire_id`, whether it still waits or has been granted.
     fn cancel(&mut self, link: u32, request_id: u64, acquire_id: u64, key: &[u8], now: u64) {
-        let (cell, client) = (self.keys.find(key), self.links[link].client);
+        let cell = self.keys.find(key);
+        let client = self.links[link].client;
         let is_named = |&waiter: &u32| self.waiters[waiter].keys.cells().contains(&cell);
         let waiters: Vec<u32> = self
             .waiters_of(client, acquire_id)
             .filter(is_named)
             .collect();
-        let ticket = self.owned(cell, client, acquire_id);
-        let held = self.tickets.get(ticket).map(|it| &it.keys);
+        let ticket = self.ticket_of_request(cell, client, acquire_id);
+        let held = self.tickets.get(ticket).map(|ticket| &ticket.keys);
         if waiters
             .iter()
-            .map(|&it| &self.waiters[it].keys)
+            .map(|&waiter| &self.waiters[waiter].keys)
             .chain(held)
             .any(|keys| self.is_outside(link, keys))
         {
@@ -478,10 +518,12 @@ impl Table {
             Op::Cancel,
             Answer::Cancelled,
         );
+        // Remove all these waiters before handing on any key, so that none of them is granted.
         let mut freed = Vec::new();
         for waiter in waiters {
             let waiter = self.give_up(waiter, "cancelled", now);
-            self.counts.waits[2].add(now.saturating_sub(waiter.arrived_ns));
+            self.counts.waits[WaitOutcome::Cancelled as usize]
+                .add(now.saturating_sub(waiter.arrived_ns));
             freed.extend_from_slice(waiter.keys.cells());
         }
         freed.sort_unstable();
@@ -495,40 +537,45 @@ impl Table {
 
     // Server-generated commands
 
+    /// Make a link its client's current connection. An older link keeps its waiters.
     fn connect(&mut self, number: u32) {
         let link = &mut self.links[number];
         link.is_connected = true;
-        link.is_its_clients = true;
-        let (connection, client) = (link.number, link.client);
+        link.is_current = true;
+        let connection = link.number;
+        let client = link.client;
         self.connections.insert(connection, number);
         if let Some(older) = self.clients.insert(client, number) {
             if older != number {
-                self.links[older].is_its_clients = false;
-                self.settle_link(older);
+                self.links[older].is_current = false;
+                self.free_link_if_unused(older);
             }
         }
     }
 
+    /// Close a link, and detach or remove its waiters. Its client's tickets remain.
     fn disconnect(&mut self, number: u32, now: u64) {
         let link = &mut self.links[number];
         if link.term != self.term {
             return;
         }
-        if std::mem::take(&mut link.is_connected) {
+        if link.is_connected {
+            link.is_connected = false;
             self.connections.remove(&link.number);
         }
-        if std::mem::take(&mut link.is_its_clients) {
+        if link.is_current {
+            link.is_current = false;
             self.clients.remove(&link.client);
         }
         self.end_link(number, now);
     }
 
     fn force_release(&mut self, token: u64, key: &[u8], now: u64) {
-        let ticket = self.held(self.keys.find(key), token);
+        let ticket = self.ticket_with_token(self.keys.find(key), token);
         if ticket != NONE {
-            self.tell("force_released", ticket, now);
+            self.report_ticket("force_released", ticket, now);
             let ticket = self.end(ticket, End::Operator, now);
-            self.drop_ticket(&ticket, DROP_OPERATOR);
+            self.send_dropped(&ticket, DROP_OPERATOR);
             self.hand_on(ticket.keys.cells(), now);
         }
     }

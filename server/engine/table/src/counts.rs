@@ -1,4 +1,5 @@
-//! Counters, histograms and events for monitoring.
+//! Counters, histograms and events for monitoring. No reply depends on them, and they aren't part
+//! of the image.
 
 /// The request types that are used as metric labels.
 #[derive(Clone, Copy, PartialEq)]
@@ -32,10 +33,21 @@ pub enum Answer {
 pub enum End {
     Released,
     LeaseOver,
+    /// It was force-released.
     Operator,
+    /// A client other than `Ticket::client` released it.
     OtherClient,
 }
 
+/// How a wait ended.
+#[derive(Clone, Copy)]
+pub enum WaitOutcome {
+    Granted,
+    TimedOut,
+    Cancelled,
+}
+
+/// The label of each `Op`. `ANSWERS`, `ENDS` and `WAITS` likewise follow the order of their enums.
 pub const OPS: [&str; 8] = [
     "acquire",
     "acquire_set",
@@ -79,47 +91,57 @@ pub const BOUNDS_NS: [u64; 16] = [
     60_000 * MS,
     300_000 * MS,
 ];
+/// The most events that wait to be collected. Further ones are discarded.
 pub(crate) const EVENTS_MAX: usize = 1024;
 
 #[derive(Default)]
 pub struct Histogram {
+    /// The values in each bucket, not cumulative. The last bucket has no upper bound.
     pub counts: [u64; BOUNDS_NS.len() + 1],
     pub sum_ns: u128,
 }
 
 impl Histogram {
     pub fn add(&mut self, value_ns: u64) {
-        self.counts[BOUNDS_NS
+        let bucket = BOUNDS_NS
             .iter()
             .take_while(|&&bound| bound < value_ns)
-            .count()] += 1;
+            .count();
+        self.counts[bucket] += 1;
         self.sum_ns += u128::from(value_ns);
     }
 }
 
+/// Something that the server should log. Hold times are in nanoseconds.
 pub enum Event {
     /// A client lost a ticket that it hadn't released. The fields are the event name, keys, token,
     /// client id and hold time.
     Ended(&'static str, Vec<Vec<u8>>, u64, u64, u64),
-    /// A slow ticket made others wait. The fields are those of `Ended`, and why the ticket or the wait ended.
+    /// A slow ticket made others wait. The fields are those of `Ended`, and why the ticket or the
+    /// wait ended.
     Slow(&'static str, Vec<Vec<u8>>, u64, u64, u64, &'static str),
     /// A client extended a token that is older than the table, after grants had begun. The fields
     /// are the key, token and client id.
     OldToken(Vec<u8>, u64, u64),
-    /// A request named a key outside its connection's prefix. The fields are its keys and the client id.
+    /// A request named a key outside its connection's prefix. The fields are its keys and the
+    /// client id.
     Forbidden(Vec<Vec<u8>>, u64),
-    /// A limit was reached.
+    /// A request was refused as `overloaded`. The fields are the limit's name and value.
     Limit(&'static str, u64),
 }
 
 #[derive(Default)]
 pub struct Counts {
+    /// The number of answered requests, by `Op` and `Answer`.
     pub results: [[u64; ANSWERS.len()]; OPS.len()],
+    /// The number of ended tickets, by `End`.
     pub ended: [u64; ENDS.len()],
-    /// Wait time histograms, by outcome: granted, timed out or cancelled.
+    /// The wait times, by `WaitOutcome`.
     pub waits: [Histogram; WAITS.len()],
+    /// The hold times of ended tickets.
     pub hold: Histogram,
     pub events: Vec<Event>,
+    /// The number of grants to waiters, as opposed to immediate grants.
     pub handoffs: u64,
     pub leases_too_long: u64,
     /// The requests that were refused because of their connection's prefix.
@@ -132,7 +154,7 @@ impl Counts {
     }
 
     /// Add an event, unless too many are already pending.
-    pub fn tell(&mut self, event: impl FnOnce() -> Event) {
+    pub fn report(&mut self, event: impl FnOnce() -> Event) {
         if self.events.len() < EVENTS_MAX {
             self.events.push(event());
         }

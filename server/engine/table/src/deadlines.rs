@@ -8,19 +8,20 @@ use std::mem::take;
 pub const NEVER: u64 = 1 << 63;
 /// The maximum number of entries in one heap.
 const HEAP_ENTRIES: usize = 1 << 14;
+/// The number of stale entries that even an empty table tolerates.
 const STALE_MIN: usize = 256;
-/// The newest heap is cleaned up whenever it has grown by this much. Most of those items have ended by then, so the
-/// older heaps get few stale entries, and seldom need a look.
+/// The newest heap is cleaned up whenever it has grown by this much. Most of those items have ended
+/// by then, so the older heaps get few stale entries, and seldom need a look.
 const FRESH_MAX: usize = HEAP_ENTRIES / 4;
 /// The number of stale entries above which even a large table is cleaned up. The limit is
 /// needed because `first_due` may have to skip all of them at once.
 const STALE_MAX: usize = 1 << 17;
-/// `tidy` cleans up one extra heap per this many units of work, so that it keeps up with clients.
+/// `prune` cleans up one extra heap per this many units of work, so that it keeps up with clients.
 const WORK_PER_HEAP: usize = 512;
-/// The maximum number of heaps that `tidy` cleans up in one call.
-const TIDIED_HEAPS_MAX: usize = 8;
+/// The maximum number of heaps that `prune` cleans up in one call.
+const PRUNED_HEAPS_MAX: usize = 8;
 
-/// This struct is packed, because padding would cost four extra bytes per ticket.
+/// One deadline. The struct is packed, because padding would cost four bytes per ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(C, packed(4))]
 pub struct Entry {
@@ -28,6 +29,7 @@ pub struct Entry {
     /// The tie-breaker for equal deadlines. This is the token for a ticket, or the sequence number
     /// for a waiter.
     pub order: u64,
+    /// The slab index of the ticket or waiter.
     pub item: u32,
 }
 
@@ -42,11 +44,12 @@ type Heap = BinaryHeap<Reverse<Entry>>;
 pub struct Deadlines {
     /// The heap that receives new entries.
     newest: Heap,
-    /// The entries that were added since it was cleaned up.
+    /// The number of entries that were added to `newest` since it was cleaned up.
     fresh: usize,
     /// The heaps that no longer receive entries, oldest first.
     older: VecDeque<Heap>,
-    /// The first entry and the position of each older heap that has one, so that nothing scans them all.
+    /// The first entry and the position of each older heap that has one, so that nothing scans them
+    /// all.
     firsts: BinaryHeap<(Reverse<Entry>, usize)>,
     /// A lower bound on all deadlines: no item expires before this time.
     pub floor_ns: u64,
@@ -68,7 +71,7 @@ impl Deadlines {
         if self.newest.len() == HEAP_ENTRIES {
             self.older.push_back(take(&mut self.newest));
             self.fresh = 0;
-            self.list_firsts();
+            self.rebuild_firsts();
         }
         self.fresh += 1;
         self.newest.push(Reverse(Entry {
@@ -79,7 +82,7 @@ impl Deadlines {
     }
 
     #[cold]
-    fn list_firsts(&mut self) {
+    fn rebuild_firsts(&mut self) {
         self.firsts.clear();
         self.firsts.extend(
             self.older
@@ -145,12 +148,12 @@ impl Deadlines {
 
     /// Remove some stale entries if there are too many. `valid` is the number of valid entries, and
     /// `work` is how much the table has done since the last call.
-    pub fn tidy(&mut self, valid: usize, work: usize, is_valid: impl Fn(&Entry) -> bool) {
+    pub fn prune(&mut self, valid: usize, work: usize, is_valid: impl Fn(&Entry) -> bool) {
         if self.fresh >= FRESH_MAX {
             self.newest.retain(|Reverse(entry)| is_valid(entry));
             self.fresh = 0;
         }
-        for _ in 0..TIDIED_HEAPS_MAX.min(1 + work / WORK_PER_HEAP) {
+        for _ in 0..PRUNED_HEAPS_MAX.min(1 + work / WORK_PER_HEAP) {
             // Count the space that the heaps occupy, so that nearly empty heaps are merged too.
             let space = self.older.len() * HEAP_ENTRIES + self.newest.len();
             if space <= valid + valid.min(STALE_MAX) + STALE_MIN {
@@ -162,22 +165,18 @@ impl Deadlines {
                 .pop_front()
                 .unwrap_or_else(|| take(&mut self.newest))
                 .into_vec();
-            self.list_firsts();
+            self.rebuild_firsts();
             entries.retain(|Reverse(entry)| is_valid(entry));
             // Duplicates arise if a client repeats a request within one batch.
             entries.sort_unstable_by_key(|&Reverse(entry)| entry);
             entries.dedup();
             if is_newest {
-                (self.newest, self.fresh) = (entries.into(), 0);
+                self.newest = entries.into();
+                self.fresh = 0;
                 break;
             }
-            for Reverse(Entry {
-                due_ns,
-                order,
-                item,
-            }) in entries
-            {
-                self.add(due_ns, order, item);
+            for Reverse(entry) in entries {
+                self.add(entry.due_ns, entry.order, entry.item);
             }
         }
         // A small heap keeps its memory, so that steady traffic allocates nothing.
@@ -191,7 +190,7 @@ impl Deadlines {
 }
 
 #[test]
-fn entries_of_many_heaps_come_out_in_order_while_the_heaps_are_tidied() {
+fn entries_of_many_heaps_come_out_in_order_while_the_heaps_are_pruned() {
     const COUNT: u64 = 100_003;
     let mut deadlines = Deadlines::new();
     (0..COUNT).for_each(|order| deadlines.add(order * 7_919 % COUNT, order, 0));
@@ -205,7 +204,7 @@ fn entries_of_many_heaps_come_out_in_order_while_the_heaps_are_tidied() {
             (Some((next, 0)), next)
         );
         if next % 1_000 == 0 {
-            deadlines.tidy((COUNT - next) as usize / 3, 0, is_valid);
+            deadlines.prune((COUNT - next) as usize / 3, 0, is_valid);
         }
     }
 }

@@ -1,5 +1,9 @@
-//! Serialises and deserialises the lock table. The format is defined in
-//! `ticketing_server/table/python/image.py`.
+//! Converts the lock table to and from its *image*, which `spec/FORMATS.md` defines.
+//!
+//! An image has everything that future replies depend on, and no counters or unsent replies. After
+//! the head come the connections by number, the tickets by token, the waiters by arrival, and the
+//! pending shared keys. Tables in the same state therefore have the same image. The loader rebuilds
+//! the indices and queues, and rejects an image that contradicts itself.
 
 use std::collections::HashMap;
 
@@ -10,17 +14,28 @@ use crate::slab::NONE;
 use crate::table::{Limits, Table, Ticket, SHARING_VERSION, TABLE_VERSION};
 use crate::wire;
 
+/// A bound above every waiter's sequence number.
 const AFTER_ALL: u64 = 1 << 63;
+
+// The flags of the table.
 const IS_CONFIGURED: u8 = 1;
-const HAS_RESTART_GRACE: u8 = 2;
+const IS_PAUSED: u8 = 2;
+
+// The flags of a connection.
 const LEAVES: u8 = 1;
 const IS_BROKEN: u8 = 2;
-const IS_ITS_CLIENTS: u8 = 4;
+const IS_CURRENT: u8 = 4;
+
+// The flags of a waiter.
 const HAS_LINK: u8 = 1;
 const LINK_LEAVES: u8 = 2;
 const HAS_WAIT: u8 = 4;
+
+// The flags of the waiter scan.
 const LOOKS_AGAIN: u8 = 1;
 const HOLDS_BACK: u8 = 2;
+
+/// The size of a typical ticket in an image. It is only used to size buffers and steps.
 pub(crate) const TICKET_BYTES: usize = 66;
 
 fn put(image: &mut Vec<u8>, numbers: &[u64]) {
@@ -83,7 +98,7 @@ pub fn dump(table: &Table) -> Vec<u8> {
     let mut tickets: Vec<(u64, u32)> = table
         .tickets
         .iter()
-        .map(|(number, it)| (it.token, number))
+        .map(|(number, ticket)| (ticket.token, number))
         .collect();
     tickets.sort_unstable();
     for (_, number) in tickets {
@@ -95,8 +110,8 @@ pub fn dump(table: &Table) -> Vec<u8> {
     image
 }
 
-/// Begin to append what `dump` would return now, in place of any such dump that is under way. This takes time for
-/// each waiter and connection, but not for the tickets.
+/// Begin to append what `dump` would return now, in place of any such dump that is under way. This
+/// takes time for each waiter and connection, but not for the tickets.
 pub fn begin_dump(table: &mut Table, image: &mut Vec<u8>) {
     let mut queues = Vec::new();
     put_head(image, table);
@@ -106,14 +121,16 @@ pub fn begin_dump(table: &mut Table, image: &mut Vec<u8>) {
         .begin_copy(table.version, table.last_token, queues);
 }
 
-/// Do the work for about `step_bytes` of the image, and return whether it is complete. The table may change
-/// between the calls.
+/// Do the work for about `step_bytes` of the image, and return whether it is complete. The table
+/// may change between the calls.
 pub fn continue_dump(table: &mut Table, image: &mut Vec<u8>, step_bytes: usize) -> bool {
     table.tickets.continue_copy(&table.keys, image, step_bytes)
 }
 
+/// Append what follows the tickets: the waiters and the pending keys.
 fn put_queues(image: &mut Vec<u8>, table: &Table) {
-    let (mut number, key_of) = (table.line.first, |cell| table.keys.bytes(cell));
+    let mut number = table.line.first;
+    let key_of = |cell| table.keys.bytes(cell);
     while number != NONE {
         let waiter = &table.waiters[number];
         put_waiter(image, table, waiter);
@@ -128,37 +145,31 @@ fn put_queues(image: &mut Vec<u8>, table: &Table) {
     }
 }
 
+/// Append what precedes the tickets, including the connections.
 fn put_head(image: &mut Vec<u8>, table: &Table) {
     image.reserve(256 + table.tickets.len() * TICKET_BYTES);
     image.push(table.version);
     put(image, &table.limits.0);
     let has_grace = table.grace_until.is_some();
-    image.push(
-        IS_CONFIGURED * u8::from(table.is_configured) + HAS_RESTART_GRACE * u8::from(has_grace),
-    );
+    image.push(IS_CONFIGURED * u8::from(table.is_configured) + IS_PAUSED * u8::from(has_grace));
     put(
         image,
         &[
             table.grace_until.unwrap_or(0),
             table.term,
             table.leases.floor_ns,
-            table.held_until,
+            table.failover_grace_end,
         ],
     );
     image.push(LOOKS_AGAIN * u8::from(table.looks_again) + HOLDS_BACK * u8::from(table.holds_back));
-    let next_look = if table.next_look == NONE {
+    let scan_next = if table.scan_next == NONE {
         0
     } else {
-        table.waiters[table.next_look].joined
+        table.waiters[table.scan_next].joined
     };
     put(
         image,
-        &[
-            next_look,
-            table.look_below,
-            table.last_token,
-            table.next_join,
-        ],
+        &[scan_next, table.scan_end, table.last_token, table.next_join],
     );
     for count in [
         table.connections.len(),
@@ -175,7 +186,7 @@ fn put_head(image: &mut Vec<u8>, table: &Table) {
         image.push(
             LEAVES * u8::from(link.leaves)
                 + IS_BROKEN * u8::from(link.is_broken)
-                + IS_ITS_CLIENTS * u8::from(link.is_its_clients),
+                + IS_CURRENT * u8::from(link.is_current),
         );
         if table.version >= SHARING_VERSION {
             put_text(image, link.label());
@@ -186,18 +197,18 @@ fn put_head(image: &mut Vec<u8>, table: &Table) {
 
 fn put_waiter(image: &mut Vec<u8>, table: &Table, waiter: &Waiter) {
     let mut flags = HAS_WAIT * u8::from(waiter.wait_end_ns.is_some());
-    let (mut term, mut number) = (0, 0);
+    let mut term = 0;
+    let mut number = 0;
     if waiter.link != NONE {
         let link = &table.links[waiter.link];
         flags += HAS_LINK + LINK_LEAVES * u8::from(link.leaves);
-        (term, number) = (link.term, link.number);
+        term = link.term;
+        number = link.number;
     }
     put(image, &[waiter.joined, waiter.client, waiter.request_id]);
     image.push(flags);
-    let (wait_end, grace_end) = (
-        waiter.wait_end_ns.unwrap_or(0),
-        waiter.grace_end_ns.unwrap_or(0),
-    );
+    let wait_end = waiter.wait_end_ns.unwrap_or(0);
+    let grace_end = waiter.grace_end_ns.unwrap_or(0);
     put(
         image,
         &[term, number, waiter.arrived_ns, wait_end, grace_end],
@@ -210,10 +221,10 @@ pub fn load(image: &[u8]) -> Result<Table, String> {
     Loader {
         image,
         at: 0,
-        what: "byte",
+        section: "byte",
         number: 0,
         last_token: 0,
-        older: HashMap::new(),
+        closed_links: HashMap::new(),
     }
     .load()
 }
@@ -222,46 +233,49 @@ type Loaded<T> = Result<T, String>;
 
 struct Loader<'a> {
     image: &'a [u8],
+    /// The offset of the next unread byte.
     at: usize,
     /// The section currently being read, for use in error messages.
-    what: &'static str,
+    section: &'static str,
+    /// The offset, connection number, token or sequence number that follows `section` in a message.
     number: u64,
+    /// The token of the previous ticket, which the next must exceed.
     last_token: u64,
     /// Closed connections that still have waiters, keyed by term, connection number and client id.
-    older: HashMap<(u64, u64, u64), u32>,
+    closed_links: HashMap<(u64, u64, u64), u32>,
 }
 
 impl Loader<'_> {
     fn load(mut self) -> Loaded<Table> {
         let version = self.byte()?;
         if !(1..=TABLE_VERSION).contains(&version) {
-            return Err(self.wrong(&format!(
+            return Err(self.error(&format!(
                 "version must be 1 to {TABLE_VERSION} (got {version})"
             )));
         }
         let limits = Limits(self.numbers()?);
         let flags = self.byte()?;
-        let [grace, term, floor_ns, held_until] = self.numbers()?;
-        let looks = self.byte()?;
-        let [next_look, look_below, last_token, next_join] = self.numbers()?;
+        let [grace, term, floor_ns, failover_grace_end] = self.numbers()?;
+        let scan_flags = self.byte()?;
+        let [scan_next, scan_end, last_token, next_join] = self.numbers()?;
         let [connections, tickets, waiters] = [self.count()?, self.count()?, self.count()?];
-        let has_grace = flags & HAS_RESTART_GRACE != 0;
-        self.check(flags <= IS_CONFIGURED + HAS_RESTART_GRACE, "unknown flags")?;
+        let has_grace = flags & IS_PAUSED != 0;
+        self.check(flags <= IS_CONFIGURED + IS_PAUSED, "unknown flags")?;
         self.check(
             has_grace || grace == 0,
             "there is no restart grace, but its end is set",
         )?;
         self.check(
-            looks <= LOOKS_AGAIN + HOLDS_BACK,
+            scan_flags <= LOOKS_AGAIN + HOLDS_BACK,
             "the waiter scan has unknown flags",
         )?;
         self.check(
-            look_below <= next_join,
+            scan_end <= next_join,
             "the waiter scan includes waiters that haven't joined",
         )?;
-        let looks_again = looks & LOOKS_AGAIN != 0;
+        let looks_again = scan_flags & LOOKS_AGAIN != 0;
         self.check(
-            look_below > 0 || !(next_look > 0 || looks_again),
+            scan_end > 0 || !(scan_next > 0 || looks_again),
             "the waiter scan is active but empty",
         )?;
         let mut table = Table::new(last_token, limits);
@@ -271,10 +285,10 @@ impl Loader<'_> {
         table.grace_until = has_grace.then_some(grace);
         table.term = term;
         table.leases.floor_ns = floor_ns;
-        table.held_until = held_until;
-        table.look_below = look_below;
+        table.failover_grace_end = failover_grace_end;
+        table.scan_end = scan_end;
         table.looks_again = looks_again;
-        table.holds_back = looks & HOLDS_BACK != 0;
+        table.holds_back = scan_flags & HOLDS_BACK != 0;
         let mut before = None;
         for _ in 0..connections {
             before = Some(self.connection(&mut table, before)?);
@@ -282,11 +296,13 @@ impl Loader<'_> {
         for _ in 0..tickets {
             self.ticket(&mut table)?;
         }
+        // Counters aren't stored, so the loaded tickets count as the only grants so far.
         table.first_token = table.first_token.wrapping_sub(u64::from(tickets));
         for _ in 0..waiters {
-            self.waiter(&mut table, next_look)?;
+            self.waiter(&mut table, scan_next)?;
         }
-        (self.what, self.number) = ("byte", self.at as u64);
+        self.section = "byte";
+        self.number = self.at as u64;
         if version >= SHARING_VERSION {
             self.pending(&mut table)?;
         }
@@ -296,7 +312,7 @@ impl Loader<'_> {
         )?;
         table.next_join = next_join;
         self.check(
-            next_look == 0 || table.next_look != NONE,
+            scan_next == 0 || table.scan_next != NONE,
             "the next waiter to scan doesn't exist",
         )?;
         self.check(self.at == self.image.len(), "too many bytes")?;
@@ -306,12 +322,10 @@ impl Loader<'_> {
     fn connection(&mut self, table: &mut Table, before: Option<u64>) -> Loaded<u64> {
         let [number, client] = self.numbers()?;
         let flags = self.byte()?;
-        (self.what, self.number) = ("connection", number);
+        self.section = "connection";
+        self.number = number;
         self.check(before.is_none_or(|before| before < number), "out of order")?;
-        self.check(
-            flags <= LEAVES + IS_BROKEN + IS_ITS_CLIENTS,
-            "unknown flags",
-        )?;
+        self.check(flags <= LEAVES + IS_BROKEN + IS_CURRENT, "unknown flags")?;
         let mut link = Link::new(table.term, number, client, flags & LEAVES != 0);
         link.is_broken = flags & IS_BROKEN != 0;
         if table.version >= SHARING_VERSION {
@@ -321,22 +335,21 @@ impl Loader<'_> {
             link.set_label_and_prefix(&label, self.text(KEY_BYTES_MAX, "its prefix is too long")?);
         }
         link.is_connected = true;
-        link.is_its_clients = flags & IS_ITS_CLIENTS != 0;
-        let is_its_clients = link.is_its_clients;
+        link.is_current = flags & IS_CURRENT != 0;
+        let is_current = link.is_current;
         let link = table.links.add(link);
         table.connections.insert(number, link);
-        if is_its_clients {
-            self.check(
-                table.clients.insert(client, link).is_none(),
-                "its client has another connection",
-            )?;
+        if is_current {
+            let previous = table.clients.insert(client, link);
+            self.check(previous.is_none(), "its client has another connection")?;
         }
         Ok(number)
     }
 
     fn ticket(&mut self, table: &mut Table) -> Loaded<()> {
         let [token, owner, request_id, client, deadline_ns, began_ns] = self.numbers()?;
-        (self.what, self.number) = ("ticket", token);
+        self.section = "ticket";
+        self.number = token;
         let keys = self.keys_and_limit(table)?;
         self.check(
             self.last_token < token && token <= table.last_token,
@@ -355,7 +368,7 @@ impl Loader<'_> {
             text,
         )?;
         self.check(
-            table.owned(keys.cells()[0], owner, request_id) == NONE,
+            table.ticket_of_request(keys.cells()[0], owner, request_id) == NONE,
             "occurs twice",
         )?;
         table.add_ticket(Ticket {
@@ -370,12 +383,13 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn waiter(&mut self, table: &mut Table, next_look: u64) -> Loaded<()> {
+    fn waiter(&mut self, table: &mut Table, scan_next: u64) -> Loaded<()> {
         let [joined, client, request_id] = self.numbers()?;
         let flags = self.byte()?;
         let [term, number, arrived_ns, wait_end, grace_end] = self.numbers()?;
         let lease_ms = self.count()?;
-        (self.what, self.number) = ("waiter", joined);
+        self.section = "waiter";
+        self.number = joined;
         self.check(
             table.next_join <= joined && joined < AFTER_ALL,
             "out of order",
@@ -388,16 +402,16 @@ impl Loader<'_> {
                 "already holds its key",
             )?;
         }
-        let is_there = table
+        let is_duplicate = table
             .waiters_of(client, request_id)
             .any(|other| table.waiters[other].keys.cells() == keys.cells());
-        self.check(!is_there, "occurs twice")?;
+        self.check(!is_duplicate, "occurs twice")?;
         let mut waiter = Waiter::new(client, request_id, keys, joined);
         waiter.lease_ms = lease_ms;
         waiter.arrived_ns = arrived_ns;
-        let waiter = table.take_place(waiter);
-        if joined == next_look {
-            table.next_look = waiter;
+        let waiter = table.enqueue(waiter);
+        if joined == scan_next {
+            table.scan_next = waiter;
         }
         self.check(flags <= HAS_LINK + LINK_LEAVES + HAS_WAIT, "unknown flags")?;
         if flags & HAS_WAIT != 0 {
@@ -409,7 +423,7 @@ impl Loader<'_> {
         if flags & HAS_LINK != 0 {
             self.check(grace_end == 0, "has a reattach grace, but is not detached")?;
             let link = self.link(table, term, number, client, leaves)?;
-            table.take_part(waiter, link);
+            table.mark_attached(waiter, link);
             if term != table.term {
                 table.attached -= 1;
                 table.held_back += 1;
@@ -438,11 +452,14 @@ impl Loader<'_> {
         } else {
             self.check(term < table.term || term == ENDED, "its term is invalid")?;
             let add = || table.links.add(Link::new(term, number, client, leaves));
-            *self.older.entry((term, number, client)).or_insert_with(add)
+            *self
+                .closed_links
+                .entry((term, number, client))
+                .or_insert_with(add)
         };
-        let is_its = |link: &Link| link.leaves == leaves && link.client == client;
+        let matches_waiter = |link: &Link| link.leaves == leaves && link.client == client;
         self.check(
-            table.links.get(link).is_some_and(is_its),
+            table.links.get(link).is_some_and(matches_waiter),
             "doesn't match its connection",
         )?;
         Ok(link)
@@ -453,7 +470,8 @@ impl Loader<'_> {
             let cells = self.keys(&mut table.keys)?;
             let is_shared = table.holders_with(table.holder(cells[0])).is_some();
             self.check(is_shared && cells.len() == 1, "a pending key isn't shared")?;
-            self.check(table.add_pending(cells[0]), "a key is pending twice")?;
+            let is_new = table.add_pending(cells[0]);
+            self.check(is_new, "a key is pending twice")?;
         }
         Ok(())
     }
@@ -520,18 +538,18 @@ impl Loader<'_> {
         Ok(std::array::from_fn(|place| wire::u64_at(data, 8 * place)))
     }
 
-    fn check(&self, is_so: bool, text: &str) -> Loaded<()> {
-        if is_so {
+    fn check(&self, condition: bool, text: &str) -> Loaded<()> {
+        if condition {
             Ok(())
         } else {
-            Err(self.wrong(text))
+            Err(self.error(text))
         }
     }
 
-    fn wrong(&self, text: &str) -> String {
+    fn error(&self, text: &str) -> String {
         format!(
             "image of a lock table: {} {}: {text}",
-            self.what, self.number
+            self.section, self.number
         )
     }
 }

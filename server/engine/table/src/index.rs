@@ -1,23 +1,27 @@
 //! A hash table that grows and shrinks in small steps, and keeps its newest items close together.
 
-use hashbrown::hash_table::{Entry, HashTable, OccupiedEntry};
+use hashbrown::hash_table::{Entry, HashTable};
 
-/// The number of shards for the older items. They are resized one at a time, because resizing a single
-/// table with a million items would stall all clients.
+/// The number of shards for the older items. They are resized one at a time, because resizing a
+/// single table with a million items would stall all clients.
 const SHARDS: usize = 256;
 /// A shard of up to this size never shrinks.
 const SMALL_BYTES: usize = 1024;
-/// The distance between the buckets that `make_room` visits. It is odd, so that it reaches them all.
+/// The distance between the buckets that `evict_if_full` visits. It is odd, so that it reaches them
+/// all.
 const STRIDE: usize = 40_503;
 
 /// A hash table in two parts. The caller hashes and compares the items.
 pub struct Index<T> {
-    /// Every item begins here, and most are removed soon. This table fits into the CPU's cache. It is at most
-    /// half full, so that lookups are short, and it is never resized.
+    /// Every item begins here, and most are removed soon. This table fits into the CPU's cache. It
+    /// is at most half full, so that lookups are short, and it is never resized.
     young: HashTable<T>,
-    room: usize,
+    /// The most items in `young`.
+    young_max: usize,
+    /// The bucket of `young` that `evict_next` visited last.
     cursor: usize,
-    /// The items that had to leave `young`, in `SHARDS` tables. There are no tables while there are no such items.
+    /// The items that had to leave `young`, in `SHARDS` tables. There are no tables while there are
+    /// no such items.
     old: Vec<HashTable<T>>,
     old_items: usize,
 }
@@ -30,11 +34,11 @@ fn shard_of(hash: u64) -> usize {
 }
 
 impl<T> Index<T> {
-    /// Create an index that holds up to `room` young items.
-    pub fn new(room: usize) -> Self {
+    /// Create an index that holds up to `young_max` young items.
+    pub fn new(young_max: usize) -> Self {
         Index {
-            young: HashTable::with_capacity(2 * room),
-            room,
+            young: HashTable::with_capacity(2 * young_max),
+            young_max,
             cursor: 0,
             old: Vec::new(),
             old_items: 0,
@@ -56,11 +60,12 @@ impl<T> Index<T> {
 
     /// Add an item that isn't in the index yet.
     pub fn add(&mut self, hash: u64, item: T, hash_of: impl Fn(&T) -> u64) {
-        self.make_room(&hash_of);
+        self.evict_if_full(&hash_of);
         self.young.insert_unique(hash, item, hash_of);
     }
 
-    /// Return an item's entry, so that adding a missing item needs no second lookup. An occupied entry must stay.
+    /// Return an item's entry, so that adding a missing item needs no second lookup. An occupied
+    /// entry must stay.
     #[inline(always)]
     pub fn entry(
         &mut self,
@@ -68,7 +73,7 @@ impl<T> Index<T> {
         matches: impl Fn(&T) -> bool,
         hash_of: impl Fn(&T) -> u64,
     ) -> Entry<'_, T> {
-        self.make_room(&hash_of);
+        self.evict_if_full(&hash_of);
         match self
             .old
             .get_mut(shard_of(hash))
@@ -90,15 +95,17 @@ impl<T> Index<T> {
         self.remove_if(hash, matches, |_| true, hash_of)
     }
 
-    /// Remove an item if it is still in the bucket to which it was added, and return whether it was. This needs
-    /// no lookup.
+    /// Remove an item if it is still in the bucket to which it was added, and return whether it
+    /// was. This needs no lookup.
     #[inline(always)]
     pub fn remove_at(&mut self, bucket: usize, matches: impl FnOnce(&T) -> bool) -> bool {
-        let entry = self.young.get_bucket_entry(bucket).ok();
-        entry
-            .filter(|entry| matches(entry.get()))
-            .map(OccupiedEntry::remove)
-            .is_some()
+        match self.young.get_bucket_entry(bucket) {
+            Ok(entry) if matches(entry.get()) => {
+                entry.remove();
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Find an item, and remove it if `decide` returns true. Return whether it was removed.
@@ -118,31 +125,36 @@ impl<T> Index<T> {
                 .find_entry(hash, &matches)
                 .ok()
         });
-        let is_removed = found
-            .filter(|entry| decide(entry.get()))
-            .map(OccupiedEntry::remove)
-            .is_some();
-        if is_removed && is_old {
+        let Some(entry) = found else {
+            return false;
+        };
+        if !decide(entry.get()) {
+            return false;
+        }
+        entry.remove();
+        if is_old {
             self.shrink(shard_of(hash), hash_of);
         }
-        is_removed
+        true
     }
 
     #[inline(always)]
-    fn make_room(&mut self, hash_of: impl Fn(&T) -> u64) {
-        while self.young.len() >= self.room {
-            self.age_next(&hash_of);
+    fn evict_if_full(&mut self, hash_of: impl Fn(&T) -> u64) {
+        while self.young.len() >= self.young_max {
+            self.evict_next(&hash_of);
         }
     }
 
-    /// Move the item in the next bucket, if any, to its shard. The longer an item stays, the likelier it is to move.
+    /// Move the item in the next bucket, if any, to its shard. The longer an item stays, the
+    /// likelier it is to move.
     #[inline(never)]
-    fn age_next(&mut self, hash_of: impl Fn(&T) -> u64) {
+    fn evict_next(&mut self, hash_of: impl Fn(&T) -> u64) {
         self.cursor = (self.cursor + STRIDE) & (self.young.num_buckets() - 1);
         let Ok(entry) = self.young.get_bucket_entry(self.cursor) else {
             return;
         };
-        let (hash, (item, _)) = (hash_of(entry.get()), entry.remove());
+        let hash = hash_of(entry.get());
+        let (item, _) = entry.remove();
         self.old.resize_with(SHARDS, HashTable::new);
         self.old[shard_of(hash)].insert_unique(hash, item, hash_of);
         self.old_items += 1;

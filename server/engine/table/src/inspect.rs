@@ -1,12 +1,14 @@
-//! Says who holds a key. See `ticketing_server/table/python/inspecting.py`.
+//! Says who holds a key, for inspect requests and for the administration.
 
 use crate::constants_gen::{HEADER_BYTES, INSPECT_HOLDERS_MAX, REPLY_HOLDERS};
 use crate::counts::{Answer, Op};
 use crate::slab::NONE;
 use crate::table::{Table, MS};
 
+/// The cost of an inspect request, in the units of `Table::work`.
 pub(crate) const WORK_PER_INSPECT: usize = 16;
 
+/// Encode a number as a 32-bit field, saturating.
 fn field(number: u64) -> [u8; 4] {
     u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes()
 }
@@ -18,16 +20,12 @@ impl Table {
         let oldest = self.holder(cell);
         let shared = self.holders_with(oldest).map(|holders| &holders.tickets);
         let count = shared.map_or(usize::from(oldest != NONE), |tickets| tickets.len());
-        let alone = (shared.is_none() && oldest != NONE && self.tickets[oldest].token > after)
+        let exclusive = (shared.is_none() && oldest != NONE && self.tickets[oldest].token > after)
             .then_some(oldest);
-        (
-            count,
-            alone.into_iter().chain(
-                shared
-                    .into_iter()
-                    .flat_map(move |tickets| tickets.after(after)),
-            ),
-        )
+        let sharers = shared
+            .into_iter()
+            .flat_map(move |tickets| tickets.after(after));
+        (count, exclusive.into_iter().chain(sharers))
     }
 
     /// Return the label of the current connection of a ticket's client, if there is one.
@@ -39,13 +37,15 @@ impl Table {
 
     pub(crate) fn inspect(&mut self, link: u32, request_id: u64, key: &[u8], now: u64) {
         let mut out = std::mem::take(&mut self.links[link].out);
-        let (begin, cell) = (out.len(), self.keys.find(key));
+        let begin = out.len();
+        let cell = self.keys.find(key);
         let (count, tickets) = self.holders_of(cell, 0);
         let waiters = self
             .keys
             .get(cell)
-            .and_then(|it| self.queues.get(it.queue))
-            .map_or(0, |it| it.attached());
+            .and_then(|cell| self.queues.get(cell.queue))
+            .map_or(0, |queue| queue.attached());
+        // The pause is rounded up, so that 0 always means "not paused".
         let paused_ms = self
             .grace_until
             .map_or(0, |until| until.saturating_sub(now).div_ceil(MS).max(1));
@@ -57,7 +57,8 @@ impl Table {
                 .as_flattened(),
         );
         for number in tickets.take(INSPECT_HOLDERS_MAX) {
-            let (ticket, label) = (&self.tickets[number], self.label_of(number));
+            let ticket = &self.tickets[number];
+            let label = self.label_of(number);
             out.extend(ticket.token.to_be_bytes());
             out.extend(ticket.keys.limit().to_be_bytes());
             out.extend(field(self.lease_end(number).saturating_sub(now) / MS));

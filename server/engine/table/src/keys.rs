@@ -11,12 +11,14 @@ use crate::slab::{Slab, NONE};
 
 /// The maximum length of a key that is stored inline. A UUID string fits within this limit.
 const SHORT_BYTES: usize = 38;
-/// The number of young keys in the index.
-const INDEX_ROOM: usize = 7168;
+/// The most keys in the young part of the index.
+const INDEX_YOUNG_MAX: usize = 7168;
+/// The number of hints in `Keys::recent`.
 const RECENT: usize = 4096;
 
 /// A key's bytes. Short keys are stored inline, with no allocation.
 enum Key {
+    /// The length, and a buffer that begins with the key.
     Short(u8, [u8; SHORT_BYTES]),
     Long(Box<[u8]>),
 }
@@ -45,6 +47,7 @@ impl Key {
     }
 }
 
+/// A key that is held or has waiters.
 pub struct KeyCell {
     key: Key,
     /// The key's oldest ticket, or `NONE`.
@@ -56,16 +59,14 @@ pub struct KeyCell {
 /// The keys of a ticket or waiter, stored as cell numbers and sorted by key.
 #[derive(Clone)]
 pub enum Names {
+    /// One exclusive key.
     One(u32),
-    /// One key with a limit above 1. In a ticket, `holders` is the key's entry in `Sharing::holders`.
-    /// These fields fit in the space that `Several` needs, so exclusive locks don't pay for them.
-    Shared {
-        cell: u32,
-        limit: u16,
-        holders: u32,
-    },
-    /// The slice is boxed twice so that this enum has spare tag values, which the compiler can use
-    /// for niche optimisation. This saves 8 bytes for each ticket stored in a slab.
+    /// One key with a limit above 1. In a ticket, `holders` is the key's entry in
+    /// `Sharing::holders`. These fields fit in the space that `Several` needs, so exclusive locks
+    /// don't pay for them.
+    Shared { cell: u32, limit: u16, holders: u32 },
+    /// A set, which is always exclusive. The slice is boxed twice so that this enum has spare tag
+    /// values for niche optimisation. This saves 8 bytes for each ticket stored in a slab.
     #[allow(clippy::redundant_allocation)]
     Several(Box<Box<[u32]>>),
 }
@@ -101,12 +102,21 @@ impl Names {
 
 const _: () = assert!(size_of::<Names>() <= 16);
 
+/// Where a key was put when it was added.
+#[derive(Clone, Copy)]
+struct Hint {
+    cell: u32,
+    /// The bucket in the young part of the index.
+    bucket: u32,
+}
+
+/// The cells, and an index that finds them by key.
 pub struct Keys {
     cells: Slab<KeyCell>,
     index: Index<u32>,
-    /// The cells and index buckets of the keys that were added last, by token. Most tickets are soon
-    /// released, and this saves their lookup. An entry is only a hint, and may be stale.
-    recent: Box<[(u32, u32); RECENT]>,
+    /// The cells and index buckets of the keys that were added last, by token. Most tickets are
+    /// soon released, and this saves their lookup. An entry is only a hint, and may be stale.
+    recent: Box<[Hint; RECENT]>,
     /// The hasher is randomly seeded to prevent hash-flooding attacks. The lock table is still
     /// deterministic, because its behaviour never depends on the index's iteration order.
     hasher: RandomState,
@@ -122,10 +132,15 @@ fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
 
 impl Keys {
     pub fn new() -> Self {
-        let recent = Box::new([(NONE, 0); RECENT]);
+        let recent = Box::new(
+            [Hint {
+                cell: NONE,
+                bucket: 0,
+            }; RECENT],
+        );
         Keys {
             cells: Slab::new(),
-            index: Index::new(INDEX_ROOM),
+            index: Index::new(INDEX_YOUNG_MAX),
             recent,
             hasher: RandomState::new(),
         }
@@ -180,8 +195,11 @@ impl Keys {
                     ticket: NONE,
                     queue: NONE,
                 });
-                recent[token as usize % RECENT] =
-                    (number, entry.insert(number).bucket_index() as u32);
+                let bucket = entry.insert(number).bucket_index() as u32;
+                recent[token as usize % RECENT] = Hint {
+                    cell: number,
+                    bucket,
+                };
                 let cell = &mut cells[number];
                 cell.key.set(key);
                 cell.ticket = hold(number);
@@ -199,26 +217,23 @@ impl Keys {
         token: u64,
         decide: impl Fn(&KeyCell) -> bool,
     ) -> Result<KeyCell, u32> {
-        let (number, bucket) = self.recent[token as usize % RECENT];
-        if self
-            .cells
-            .get(number)
-            .is_some_and(|cell| cell.key.bytes() == key && decide(cell))
-            && self
+        let hint = self.recent[token as usize % RECENT];
+        let hinted = self.cells.get(hint.cell);
+        if hinted.is_some_and(|cell| cell.key.bytes() == key && decide(cell)) {
+            let is_removed = self
                 .index
-                .remove_at(bucket as usize, |&cell| cell == number)
-        {
-            return Ok(self.cells.remove(number));
+                .remove_at(hint.bucket as usize, |&cell| cell == hint.cell);
+            if is_removed {
+                return Ok(self.cells.remove(hint.cell));
+            }
         }
-        let (
-            Keys {
-                cells,
-                index,
-                hasher,
-                ..
-            },
-            mut number,
-        ) = (self, NONE);
+        let Keys {
+            cells,
+            index,
+            hasher,
+            ..
+        } = self;
+        let mut number = NONE;
         let is_removed = index.remove_if(
             hash(hasher, key),
             |&cell| cells[cell].key.bytes() == key,
@@ -236,7 +251,7 @@ impl Keys {
     }
 
     /// Remove a cell if its key has no holder and no waiters.
-    pub fn settle(&mut self, number: u32) {
+    pub fn remove_if_unused(&mut self, number: u32) {
         let Keys {
             cells,
             index,
@@ -294,7 +309,7 @@ mod tests {
     #[test]
     fn keys_are_found_and_removed_at_every_size() {
         let mut keys = Keys::new();
-        for count in [10, RECENT as u64 + 10, 3 * INDEX_ROOM as u64, 10] {
+        for count in [10, RECENT as u64 + 10, 3 * INDEX_YOUNG_MAX as u64, 10] {
             for token in 0..count {
                 keys.add(&key(token), token, |_| token as u32).unwrap();
             }
@@ -320,7 +335,7 @@ mod tests {
         assert_eq!(keys.remove_if(&key(3), 1, |_| true).err(), Some(NONE));
         assert_eq!(keys.remove_if(&key(1), 1, |_| false).err(), Some(first));
         // The second key has moved since its hint was written.
-        keys.recent[2].1 = keys.recent[1].1;
+        keys.recent[2].bucket = keys.recent[1].bucket;
         assert!(keys.remove_if(&key(2), 2, |_| true).is_ok());
         assert_eq!(
             (

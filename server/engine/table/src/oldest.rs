@@ -7,8 +7,8 @@ use crate::table::{Table, Ticket};
 impl Table {
     /// Return when the ticket with the lowest token was granted, or `None` if there is no ticket.
     ///
-    /// Tokens only rise, so the lowest token that a chunk of tickets once had stays a lower bound for
-    /// that chunk. A chunk is read again only if its bound is below every current token.
+    /// Tokens only rise, so the lowest token that a chunk of tickets once had stays a lower bound
+    /// for that chunk. A chunk is read again only if its bound is below every current token.
     pub fn oldest_began_ns(&self) -> Option<u64> {
         let mut floors = self
             .token_floors
@@ -66,7 +66,11 @@ mod tests {
                 }
                 assert_eq!(
                     table.oldest_began_ns(),
-                    table.tickets.iter().map(|(_, it)| it.began_ns).min()
+                    table
+                        .tickets
+                        .iter()
+                        .map(|(_, ticket)| ticket.began_ns)
+                        .min()
                 );
             }
         }

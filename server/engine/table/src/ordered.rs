@@ -7,18 +7,20 @@ use crate::slab::NONE;
 
 /// The maximum number of items in `Ordered::head`.
 const HEAD_ITEMS: usize = 32;
-/// Up to this many queues, and as many shared keys, keep their capacity, so that steady traffic needs
-/// no allocations. If all did, a key with one waiter could cost four times as much.
+/// Up to this many queues, and as many shared keys, keep their capacity, so that steady traffic
+/// needs no allocations. If all did, a key with one waiter could cost four times as much.
 pub(crate) const UNSHRUNK_MAX: usize = 2048;
+/// The capacity below which `Ordered::head` isn't shrunk.
 const ITEMS_KEPT: usize = 4;
 
 /// Waiters by sequence number, or tickets by token.
 #[derive(Default)]
 pub struct Ordered {
-    /// The first items. Most keys have few, and for those a plain list is fastest.
+    /// The first items, as sorted (order, slab index) pairs. Most keys have few, and for those a
+    /// plain list is fastest. It is full whenever `tail` has items.
     head: VecDeque<(u64, u32)>,
-    /// The items that come after `head`. This is a tree, because clients can add and remove items in
-    /// the middle of a long queue.
+    /// The items that come after `head`. This is a tree, because clients can add and remove items
+    /// in the middle of a long queue.
     tail: BTreeMap<u64, u32>,
 }
 
@@ -86,8 +88,8 @@ impl Ordered {
     #[inline(never)]
     pub(crate) fn shrink(&mut self) {
         if self.head.capacity() > ITEMS_KEPT.max(4 * self.head.len()) {
-            // The tail is empty, because the head has room. Shrinking the head in place would leave a
-            // gap that is too small for most uses.
+            // The tail is empty, because the head has room. Shrinking the head in place would leave
+            // a gap that is too small for most uses.
             let mut head = VecDeque::with_capacity(ITEMS_KEPT.max(2 * self.head.len()));
             head.append(&mut self.head);
             *self = Ordered {

@@ -1,5 +1,8 @@
-//! The fast path: acquiring and releasing exclusive keys that nobody else wants. Each request needs
-//! at most one lookup. See `ticketing_server/table/python/fast_path.py`.
+//! The fast path: acquiring and releasing exclusive keys that nobody else wants, with at most one
+//! lookup for each request.
+//!
+//! It repeats the steps of `Table::hold` and `Table::end` that apply, and updates the counters once
+//! at the end. It doesn't check for expired tickets, so it must not run during a backlog of them.
 
 use std::mem::take;
 
@@ -14,12 +17,12 @@ impl Table {
     /// Execute commands until one needs more than the fast path, and return how many were executed.
     /// If the next command's key was looked up, also return its cell or `NONE`.
     ///
-    /// As in the Python table, these commands don't count towards the work budget.
+    /// These commands don't add to `Table::work`. That is one of the replicated rules.
     #[inline(always)]
-    pub(crate) fn execute_plain(
+    pub(crate) fn execute_fast(
         &mut self,
         link: u32,
-        all: &[Command],
+        commands: &[Command],
         data: &[u8],
         now: u64,
     ) -> (usize, Option<u32>) {
@@ -33,35 +36,43 @@ impl Table {
             ..
         } = self;
         let link = &mut links[link];
-        let (mut out, client, prefix) = (take(&mut link.out), link.client, link.prefix());
-        let leases_ms = 1..=limits.max_lease_ms().min(LEASE_MS_MAX.into());
-        // Releases make more room, but the caller comes back for that.
-        let room = limits
+        let mut out = take(&mut link.out);
+        let client = link.client;
+        let prefix = link.prefix();
+        let valid_lease_ms = 1..=limits.max_lease_ms().min(LEASE_MS_MAX.into());
+        // This ignores the releases below. A request beyond it takes the general path, which checks
+        // the limit exactly.
+        let grants_max = limits
             .held_keys()
             .saturating_sub(self.held_keys as u64)
             .min(u64::MAX - self.last_token);
-        let room = if self.grace_until.is_none() { room } else { 0 };
-        let (mut granted, mut released) = (0, 0);
-        let stopped = all.iter().try_for_each(|command| {
-            let (key, request_id, lease_ms) = (
-                command.tail(data),
-                command.request_id,
-                u64::from(command.operand as u32),
-            );
+        let grants_max = if self.grace_until.is_none() {
+            grants_max
+        } else {
+            0
+        };
+        let mut granted = 0;
+        let mut released = 0;
+        // `Err` stops at a command that needs the general path, with its cell if that was looked
+        // up.
+        let stopped = commands.iter().try_for_each(|command| {
+            let key = command.tail(data);
+            let request_id = command.request_id;
+            let lease_ms = u64::from(command.lease_ms());
             match command.op {
                 _ if !prefix.is_empty() && !key.starts_with(prefix) => return Err(None),
-                wire::ACQUIRE if leases_ms.contains(&lease_ms) && granted < room => {
-                    let (token, deadline_ns) = (self.last_token + granted + 1, now + lease_ms * MS);
+                wire::ACQUIRE if valid_lease_ms.contains(&lease_ms) && granted < grants_max => {
+                    let token = self.last_token + granted + 1;
+                    let deadline_ns = now + lease_ms * MS;
                     keys.add(key, token, |cell| {
-                        let (owner, keys) = (client, Names::One(cell));
                         let ticket = Ticket {
                             token,
-                            owner,
+                            owner: client,
                             request_id,
                             client,
                             deadline_ns,
                             began_ns: now,
-                            keys,
+                            keys: Names::One(cell),
                         };
                         let number = tickets.add(ticket);
                         leases.add(deadline_ns, token, number);
@@ -71,18 +82,17 @@ impl Table {
                     granted += 1;
                 }
                 wire::RELEASE => {
-                    let is_plain = |cell: &KeyCell| {
+                    let is_uncontended = |cell: &KeyCell| {
                         cell.queue == NONE && {
-                            let it = &tickets[cell.ticket];
-                            it.token == command.operand
-                                && it.client == client
-                                && matches!(it.keys, Names::One(_))
+                            let ticket = &tickets[cell.ticket];
+                            ticket.token == command.operand
+                                && ticket.client == client
+                                && matches!(ticket.keys, Names::One(_))
                         }
                     };
-                    let cell = keys.remove_if(key, command.operand, is_plain)?;
-                    counts
-                        .hold
-                        .add(now.saturating_sub(tickets.remove(cell.ticket, |_| key).began_ns));
+                    let cell = keys.remove_if(key, command.operand, is_uncontended)?;
+                    let began_ns = tickets.remove(cell.ticket, |_| key).began_ns;
+                    counts.hold.add(now.saturating_sub(began_ns));
                     wire::reply(&mut out, wire::RELEASED, request_id, &[]);
                     released += 1;
                 }

@@ -12,23 +12,26 @@ use crate::slab::{Slab, NONE};
 /// still has waiters.
 pub const ENDED: u64 = u64::MAX;
 
-/// The number of waiters that fit into the index of `Requests` before it is split.
-const INDEX_ROOM: usize = 1792;
+/// The number of waiters that fit into the index of `WaitersByRequest` before it is split.
+const INDEX_YOUNG_MAX: usize = 1792;
 
 /// A connection, as the lock table sees it.
 pub struct Link {
+    /// The term in which the connection opened, or `ENDED`. If it differs from the table's term,
+    /// the link's waiters are held back.
     pub term: u64,
+    /// The connection number, which identifies the connection in its term's batches.
     pub number: u64,
     pub client: u64,
-    /// Whether closing the connection removes its waiters. If false, they stay queued so that the
-    /// client can reconnect.
+    /// Whether closing the connection removes its waiters instead of detaching them. This is true
+    /// for protocol version 3, whose clients can't resume a wait.
     pub leaves: bool,
     /// Whether the connection has sent an invalid request. If so, its later requests are ignored.
     pub is_broken: bool,
     /// Whether `Table::connections` contains this link.
     pub is_connected: bool,
-    /// Whether `Table::clients` contains this link.
-    pub is_its_clients: bool,
+    /// Whether this is its client's current connection, the one in `Table::clients`.
+    pub is_current: bool,
     /// Whether the link is in `Table::dirty`. A dirty link is not freed until its pending replies
     /// have been collected.
     pub is_dirty: bool,
@@ -36,6 +39,7 @@ pub struct Link {
     /// `Waiter::next_of_link`.
     pub waiters: usize,
     pub first_waiter: u32,
+    /// The encoded replies that the caller has yet to collect.
     pub out: Vec<u8>,
     /// The label followed by the prefix.
     label_and_prefix: Box<[u8]>,
@@ -51,7 +55,7 @@ impl Link {
             leaves,
             is_broken: false,
             is_connected: false,
-            is_its_clients: false,
+            is_current: false,
             is_dirty: false,
             waiters: 0,
             first_waiter: NONE,
@@ -77,25 +81,36 @@ impl Link {
     }
 }
 
-/// A pending acquire request. It has a place in the queue for each key that it requested.
+/// A pending acquire request. It has a place in the queue of each of its keys, and is in one of
+/// three states:
 ///
-/// A waiter is "detached" if it has no connection, and "held back" if its connection belongs to an
-/// earlier term. A held-back waiter blocks the waiters behind it, but can't acquire its keys until
-/// its client reconnects.
+/// - *Attached*: its connection is open. Only such a waiter can be granted.
+/// - *Held back*: its link is from an earlier term, or is `ENDED`. It still blocks the waiters
+///   behind it, so that the first client to reconnect after a failover can't overtake the others.
+/// - *Detached*: it has no link. Others overtake it, and it is removed after the reattach grace.
+///
+/// Resending the request attaches the waiter again, at its original place.
 pub struct Waiter {
     pub client: u64,
     pub request_id: u64,
     pub keys: Names,
+    /// The sequence number: its position in the order of arrival across all keys, from 1.
     pub joined: u64,
+    /// The link that gets the reply, or `NONE` if the waiter is detached.
     pub link: u32,
+    /// The requested lease, which begins with the grant.
     pub lease_ms: u32,
+    /// When the request arrived, or was last resent.
     pub arrived_ns: u64,
+    /// When the wait times out, or `None` if it never does.
     pub wait_end_ns: Option<u64>,
+    /// When the reattach grace ends. Only a detached waiter has one.
     pub grace_end_ns: Option<u64>,
     /// The previous and next entries in the list of all waiters.
     pub before: u32,
     pub after: u32,
-    pub before_of_link: u32,
+    /// The previous and next entries in its link's list.
+    pub previous_of_link: u32,
     pub next_of_link: u32,
     /// The next waiter with the same client and request id.
     pub next_of_request: u32,
@@ -115,13 +130,13 @@ impl Waiter {
             grace_end_ns: None,
             before: NONE,
             after: NONE,
-            before_of_link: NONE,
+            previous_of_link: NONE,
             next_of_link: NONE,
             next_of_request: NONE,
         }
     }
 
-    pub fn is_of_set(&self) -> bool {
+    pub fn is_for_set(&self) -> bool {
         self.keys.cells().len() > 1
     }
 
@@ -160,7 +175,8 @@ impl Line {
     }
 
     pub fn remove(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
-        let (before, after) = (waiters[number].before, waiters[number].after);
+        let before = waiters[number].before;
+        let after = waiters[number].after;
         if before == NONE {
             self.first = after;
         } else {
@@ -177,25 +193,31 @@ impl Line {
 /// A client id and a request id.
 type Owner = (u64, u64);
 
+/// The start of the list of an owner's waiters.
+struct Head {
+    owner: Owner,
+    waiter: u32,
+}
+
 /// Finds waiters by client id and request id. Waiters that share both ids are linked through
 /// `Waiter::next_of_request`.
-pub struct Requests {
-    firsts: Index<(Owner, u32)>,
+pub struct WaitersByRequest {
+    heads: Index<Head>,
     hasher: RandomState,
 }
 
-impl Requests {
+impl WaitersByRequest {
     pub fn new() -> Self {
-        Requests {
-            firsts: Index::new(INDEX_ROOM),
+        WaitersByRequest {
+            heads: Index::new(INDEX_YOUNG_MAX),
             hasher: RandomState::new(),
         }
     }
 
     pub fn first(&self, owner: Owner) -> Option<u32> {
-        self.firsts
-            .find(self.hasher.hash_one(owner), |it| it.0 == owner)
-            .map(|it| it.1)
+        self.heads
+            .find(self.hasher.hash_one(owner), |head| head.owner == owner)
+            .map(|head| head.waiter)
     }
 
     #[inline(always)]
@@ -203,34 +225,46 @@ impl Requests {
         let waiter = &mut waiters[number];
         let owner = (waiter.client, waiter.request_id);
         let hash = self.hasher.hash_one(owner);
-        match self.firsts.find_mut(hash, |it| it.0 == owner) {
-            Some((_, first)) => waiter.next_of_request = std::mem::replace(first, number),
-            None => self
-                .firsts
-                .add(hash, (owner, number), |it| self.hasher.hash_one(it.0)),
+        match self.heads.find_mut(hash, |head| head.owner == owner) {
+            Some(head) => {
+                waiter.next_of_request = head.waiter;
+                head.waiter = number;
+            }
+            None => self.heads.add(
+                hash,
+                Head {
+                    owner,
+                    waiter: number,
+                },
+                |head| self.hasher.hash_one(head.owner),
+            ),
         }
     }
 
     #[inline(always)]
     pub fn remove(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
         let waiter = &waiters[number];
-        let (owner, next) = ((waiter.client, waiter.request_id), waiter.next_of_request);
+        let owner = (waiter.client, waiter.request_id);
+        let next = waiter.next_of_request;
         let hash = self.hasher.hash_one(owner);
-        if next == NONE
-            && self
-                .firsts
-                .remove(hash, |it| it.1 == number, |it| self.hasher.hash_one(it.0))
-        {
-            return;
+        if next == NONE {
+            // Usually this is the owner's only waiter, so the whole list goes.
+            let hash_of = |head: &Head| self.hasher.hash_one(head.owner);
+            let is_removed = self
+                .heads
+                .remove(hash, |head| head.waiter == number, hash_of);
+            if is_removed {
+                return;
+            }
         }
-        let (_, first) = self
-            .firsts
-            .find_mut(hash, |it| it.0 == owner)
+        let head = self
+            .heads
+            .find_mut(hash, |head| head.owner == owner)
             .expect("a waiter has no request");
-        if *first == number {
-            *first = next;
+        if head.waiter == number {
+            head.waiter = next;
         } else {
-            let mut before = *first;
+            let mut before = head.waiter;
             while waiters[before].next_of_request != number {
                 before = waiters[before].next_of_request;
             }
@@ -239,12 +273,13 @@ impl Requests {
     }
 }
 
-/// The queue of waiters for a key. After a failover, waiters still count as attached even if their
-/// clients have not reconnected yet.
+/// The waiters of one key. Here, "attached" includes those that are held back, because both kinds
+/// block the waiters behind them.
 #[derive(Default)]
 pub struct Queue {
     /// The attached waiters, by sequence number.
     line: Ordered,
+    /// The number of detached waiters. They need no entry, because `joined` gives their place.
     pub detached: usize,
 }
 

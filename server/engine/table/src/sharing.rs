@@ -1,7 +1,11 @@
-//! Keys with several holders. See `ticketing_server/table/python/sharing.py` and `grants.py`.
+//! Keys with several holders: semaphores and read locks.
 //!
 //! A key's cell refers to its oldest ticket, so exclusive requests see a shared key as held. Each
 //! shared ticket refers to the `Holders` of its key.
+//!
+//! One release may unblock any number of readers, so they are granted in bounded *steps*. A key
+//! with eligible waiters left becomes *pending*. Those waiters stay in their queue until a later
+//! turn serves them, so nobody overtakes them.
 
 use std::collections::BTreeMap;
 
@@ -14,35 +18,45 @@ use crate::ordered::{Ordered, UNSHRUNK_MAX};
 use crate::slab::{Slab, NONE};
 use crate::table::{Table, Ticket};
 
+/// The most waiters that one step grants a key to.
 pub(crate) const GRANTS_PER_STEP: usize = 16;
+/// The limit on `Sharing::further_grants`.
 const FURTHER_GRANTS_PER_TURN: usize = 256;
 /// The number of shared tickets that fit into their index before it is split.
-const INDEX_ROOM: usize = 448;
-/// A `Holders` keeps room for this many distinct limits.
+const INDEX_YOUNG_MAX: usize = 448;
+/// A `Holders` keeps capacity for this many distinct limits.
 const LIMITS_KEPT: usize = 4;
+
+/// How many of a key's tickets have this limit.
+#[derive(Clone, Copy)]
+struct LimitCount {
+    limit: u16,
+    tickets: u32,
+}
 
 /// The shared tickets of one key.
 #[derive(Default)]
 pub struct Holders {
     pub tickets: Ordered,
     /// The distinct limits in ascending order, each with its number of tickets.
-    limits: Vec<(u16, u32)>,
+    limits: Vec<LimitCount>,
     /// The key's place in `Sharing::pending`, or 0.
-    pending_as: u64,
+    pending_serial: u64,
 }
 
 impl Holders {
     /// The smallest limit among the tickets.
     pub fn limit(&self) -> u16 {
-        self.limits[0].0
+        self.limits[0].limit
     }
 
     fn place_of(&self, limit: u16) -> Result<usize, usize> {
         self.limits
-            .binary_search_by_key(&limit, |&(other, _)| other)
+            .binary_search_by_key(&limit, |count| count.limit)
     }
 }
 
+/// The state that only shared keys need.
 pub struct Sharing {
     /// One entry for each shared key.
     pub holders: Slab<Holders>,
@@ -51,11 +65,12 @@ pub struct Sharing {
     /// Finds shared tickets by their key, client id and request id.
     owners: Index<u32>,
     hasher: RandomState,
-    /// The cells of the keys whose eligible waiters have to wait for a later turn.
+    /// The cells of the pending keys, by a serial number that gives the order of service.
     pub(crate) pending: BTreeMap<u64, u32>,
+    /// The last serial number that was used in `pending`.
     last_pending: u64,
     /// The grants in this turn that followed another grant of their key.
-    pub(crate) further: usize,
+    pub(crate) further_grants: usize,
 }
 
 impl Sharing {
@@ -63,15 +78,16 @@ impl Sharing {
         Sharing {
             holders: Slab::new(),
             tickets: 0,
-            owners: Index::new(INDEX_ROOM),
+            owners: Index::new(INDEX_YOUNG_MAX),
             hasher: RandomState::new(),
             pending: BTreeMap::new(),
             last_pending: 0,
-            further: 0,
+            further_grants: 0,
         }
     }
 }
 
+/// Return a shared ticket's identity in `Sharing::owners`: its cell, client id and request id.
 fn owner_of(ticket: &Ticket) -> (u32, u64, u64) {
     (ticket.keys.cells()[0], ticket.owner, ticket.request_id)
 }
@@ -112,10 +128,11 @@ impl Table {
 
     /// Return an owner's shared ticket for a key, or `NONE`.
     pub(crate) fn shared_ticket_of(&self, cell: u32, client: u64, request_id: u64) -> u32 {
-        let (owner, Sharing { owners, hasher, .. }) = ((cell, client, request_id), &self.sharing);
+        let owner = (cell, client, request_id);
+        let Sharing { owners, hasher, .. } = &self.sharing;
         owners
-            .find(hasher.hash_one(owner), |&it| {
-                owner_of(&self.tickets[it]) == owner
+            .find(hasher.hash_one(owner), |&other| {
+                owner_of(&self.tickets[other]) == owner
             })
             .copied()
             .unwrap_or(NONE)
@@ -135,7 +152,8 @@ impl Table {
             group = holders.add(self.spare.take_holders());
             self.keys[cell].ticket = number;
         }
-        let (ticket, holders) = (self.tickets.change(number, &self.keys), &mut holders[group]);
+        let ticket = self.tickets.change(number, &self.keys);
+        let holders = &mut holders[group];
         ticket.keys = Names::Shared {
             cell,
             limit,
@@ -143,10 +161,12 @@ impl Table {
         };
         holders.tickets.insert(ticket.token, number);
         match holders.place_of(limit) {
-            Ok(place) => holders.limits[place].1 += 1,
-            Err(place) => holders.limits.insert(place, (limit, 1)),
+            Ok(place) => holders.limits[place].tickets += 1,
+            Err(place) => holders
+                .limits
+                .insert(place, LimitCount { limit, tickets: 1 }),
         }
-        let hash_of = |&it: &u32| hasher.hash_one(owner_of(&self.tickets[it]));
+        let hash_of = |&other: &u32| hasher.hash_one(owner_of(&self.tickets[other]));
         owners.add(hash_of(&number), number, hash_of);
         *tickets += 1;
     }
@@ -169,14 +189,15 @@ impl Table {
             pending,
             ..
         } = &mut self.sharing;
-        let hash_of = |&it: &u32| hasher.hash_one(owner_of(&self.tickets[it]));
+        let hash_of = |&other: &u32| hasher.hash_one(owner_of(&self.tickets[other]));
         owners.remove(
             hasher.hash_one(owner_of(ticket)),
-            |&it| it == number,
+            |&other| other == number,
             hash_of,
         );
         *tickets -= 1;
-        let (must_shrink, holders) = (all.len() > UNSHRUNK_MAX, &mut all[group]);
+        let must_shrink = all.len() > UNSHRUNK_MAX;
+        let holders = &mut all[group];
         holders.tickets.remove(ticket.token);
         if must_shrink {
             holders.tickets.shrink();
@@ -184,16 +205,18 @@ impl Table {
         let place = holders
             .place_of(limit)
             .expect("a holder's limit is counted");
-        holders.limits[place].1 -= 1;
-        if holders.limits[place].1 == 0 {
+        holders.limits[place].tickets -= 1;
+        if holders.limits[place].tickets == 0 {
             holders.limits.remove(place);
             if holders.limits.capacity() > LIMITS_KEPT.max(4 * holders.limits.len()) {
+                // The clone has no spare capacity.
                 holders.limits = holders.limits.clone();
             }
         }
         self.keys[cell].ticket = holders.tickets.first();
         if holders.tickets.len() == 0 {
-            pending.remove(&std::mem::take(&mut holders.pending_as));
+            pending.remove(&holders.pending_serial);
+            holders.pending_serial = 0;
             self.spare.keep_holders(all.remove(group));
         }
     }
@@ -207,13 +230,13 @@ impl Table {
             if first == NONE || !self.can_be_granted(first) {
                 return;
             }
-            if count == 0 || self.sharing.further >= FURTHER_GRANTS_PER_TURN {
+            if count == 0 || self.sharing.further_grants >= FURTHER_GRANTS_PER_TURN {
                 self.add_pending(cell);
                 return;
             }
             count -= 1;
-            self.sharing.further += 1;
-            self.grant_alone(first, now);
+            self.sharing.further_grants += 1;
+            self.grant_one(first, now);
         }
     }
 
@@ -226,10 +249,10 @@ impl Table {
             last_pending,
             ..
         } = &mut self.sharing;
-        let is_new = holders[group].pending_as == 0;
+        let is_new = holders[group].pending_serial == 0;
         if is_new {
             *last_pending += 1;
-            holders[group].pending_as = *last_pending;
+            holders[group].pending_serial = *last_pending;
             pending.insert(*last_pending, cell);
         }
         is_new
@@ -237,14 +260,16 @@ impl Table {
 
     /// Give the pending keys one step each in rotation, until this turn's grants are used up.
     pub(crate) fn serve_pending(&mut self, now: u64) {
-        while self.sharing.further < FURTHER_GRANTS_PER_TURN {
+        while self.sharing.further_grants < FURTHER_GRANTS_PER_TURN {
             let Some((_, cell)) = self.sharing.pending.pop_first() else {
                 return;
             };
-            let (group, before) = (self.group_of(self.keys[cell].ticket), self.sharing.further);
-            self.sharing.holders[group].pending_as = 0;
+            let group = self.group_of(self.keys[cell].ticket);
+            let before = self.sharing.further_grants;
+            self.sharing.holders[group].pending_serial = 0;
             self.grant_further(cell, GRANTS_PER_STEP, now);
-            self.sharing.further = self.sharing.further.max(before + 1);
+            // The waiters may have left meanwhile. Finding that out counts as one grant.
+            self.sharing.further_grants = self.sharing.further_grants.max(before + 1);
         }
     }
 }

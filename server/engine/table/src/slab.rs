@@ -8,8 +8,11 @@ use std::ops::{Index, IndexMut};
 
 /// A sentinel index meaning "no item".
 pub const NONE: u32 = u32::MAX;
+/// This many low bits of an index are the position in a chunk. The others select the chunk.
 const CHUNK_BITS: u32 = 9;
 const CHUNK: usize = 1 << CHUNK_BITS;
+/// The initial capacity of the first chunk, in items.
+const FIRST_CAPACITY: usize = 16;
 
 enum Entry<T> {
     Used(T),
@@ -19,12 +22,15 @@ enum Entry<T> {
 
 struct Chunk<T> {
     entries: Vec<Entry<T>>,
+    /// The head of the list of free entries, or `NONE`.
     free: u32,
+    /// The number of entries that hold an item.
     used: u32,
     /// Whether the chunk is in `Slab::open`.
     is_open: bool,
 }
 
+/// An item keeps its index until it is removed. A later item may then get the same index.
 pub struct Slab<T> {
     chunks: Vec<Chunk<T>>,
     /// The chunks that may have free entries.
@@ -74,9 +80,8 @@ impl<T> Slab<T> {
             } else if chunk.entries.len() < CHUNK {
                 if chunk.entries.capacity() == 0 {
                     // The first chunk grows on demand, so that a small table stays small.
-                    chunk
-                        .entries
-                        .reserve_exact(if number == 0 { 16 } else { CHUNK });
+                    let capacity = if number == 0 { FIRST_CAPACITY } else { CHUNK };
+                    chunk.entries.reserve_exact(capacity);
                     self.allocated += 1;
                 }
                 chunk.entries.push(Entry::Used(item));
@@ -119,7 +124,8 @@ impl<T> Slab<T> {
         let place = number & (CHUNK as u32 - 1);
         let chunk = &mut self.chunks[(number >> CHUNK_BITS) as usize];
         let free = Entry::Free(chunk.free);
-        let Entry::Used(item) = std::mem::replace(&mut chunk.entries[place as usize], free) else {
+        let entry = std::mem::replace(&mut chunk.entries[place as usize], free);
+        let Entry::Used(item) = entry else {
             panic!("item {number} was removed already");
         };
         chunk.free = place;
@@ -174,7 +180,8 @@ impl<T> Slab<T> {
             .iter()
             .enumerate()
             .flat_map(move |(number, chunk)| {
-                let (before, taken) = (seen, seen.div_ceil(step));
+                let before = seen;
+                let taken = seen.div_ceil(step);
                 seen += chunk.used as usize;
                 self.in_chunk(number)
                     .skip(taken * step - before)
@@ -189,18 +196,17 @@ impl<T> Slab<T> {
 
     /// Iterate over the items and their indices, starting at `begin`.
     pub fn iter_from(&self, begin: u32) -> impl Iterator<Item = (u32, &T)> {
-        let (skipped, mut begin) = ((begin >> CHUNK_BITS) as usize, begin as usize & (CHUNK - 1));
+        let skipped = (begin >> CHUNK_BITS) as usize;
+        let mut begin = begin as usize & (CHUNK - 1);
         self.chunks
             .iter()
             .enumerate()
             .skip(skipped)
             .flat_map(move |(number, chunk)| {
                 let first = (number as u32) << CHUNK_BITS;
-                let entries = chunk
-                    .entries
-                    .iter()
-                    .enumerate()
-                    .skip(std::mem::take(&mut begin));
+                // Only the first chunk is entered in the middle.
+                let entries = chunk.entries.iter().enumerate().skip(begin);
+                begin = 0;
                 entries.filter_map(move |(place, entry)| match entry {
                     Entry::Used(item) => Some((first | place as u32, item)),
                     Entry::Free(_) => None,

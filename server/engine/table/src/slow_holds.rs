@@ -1,4 +1,5 @@
-//! Reports slow tickets that make others wait. Only events depend on this module, so replicas may differ.
+//! Reports slow tickets that make others wait. Only events depend on this module, so replicas may
+//! differ.
 
 use crate::counts::{End, Event, ENDS, EVENTS_MAX};
 use crate::deadlines::NEVER;
@@ -7,11 +8,12 @@ use crate::queues::Waiter;
 use crate::slab::NONE;
 use crate::table::{Table, Ticket, MS};
 
-/// A crowd that gives up at once must leave room for the warnings.
+/// Many waiters may give up at once, and their events must not displace the warnings.
 const SLOW_EVENTS_MAX: usize = EVENTS_MAX / 2;
 
 impl Table {
-    /// Report the tickets that are older than this, or none with 0. A new or loaded table reports none.
+    /// Report the tickets that are older than this, or none with 0. A new or loaded table reports
+    /// none.
     pub fn report_slow_holds(&mut self, over_ms: u64) {
         self.slow_hold_ns = if over_ms == 0 {
             NEVER
@@ -39,8 +41,8 @@ impl Table {
         }
     }
 
-    /// Call `leave` for a waiter that got nothing, and report the slow tickets before it. A shared key may have
-    /// any number of holders, so only the oldest is reported.
+    /// Call `leave` for a waiter that got nothing, and report the slow tickets before it. A shared
+    /// key may have any number of holders, so only the oldest is reported.
     pub(crate) fn give_up(&mut self, number: u32, reason: &'static str, now: u64) -> Waiter {
         let waiter = self.leave(number);
         let cells = waiter.keys.cells();

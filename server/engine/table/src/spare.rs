@@ -3,6 +3,7 @@
 use crate::queues::Queue;
 use crate::sharing::Holders;
 
+/// The most queues that are kept, and also the most lists of holders.
 const QUEUES_MAX: usize = 512;
 const LARGE_REPLIES_MAX: usize = 64;
 /// A reply buffer of up to this capacity stays with its connection.
@@ -11,7 +12,7 @@ const SMALL_REPLIES_BYTES: usize = 4096;
 const LARGE_REPLIES_BYTES: usize = 1 << 16;
 
 #[derive(Default)]
-pub struct Spare {
+pub struct BufferPool {
     /// The connection of each run in a batch.
     pub run_links: Vec<u32>,
     queues: Vec<Queue>,
@@ -19,7 +20,7 @@ pub struct Spare {
     large_replies: Vec<Vec<u8>>,
 }
 
-impl Spare {
+impl BufferPool {
     pub fn take_queue(&mut self) -> Queue {
         self.queues.pop().unwrap_or_default()
     }

@@ -1,6 +1,8 @@
-//! The tickets of a table, and a copy of them that is made in steps while the table goes on working.
+//! The tickets of a table, and a copy of them that is made in steps while the table goes on
+//! working.
 //!
-//! A ticket can be changed or removed only through this module, which first saves what the copy needs of it.
+//! A ticket can be changed or removed only through this module, which first saves what the copy
+//! needs of it.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
@@ -12,23 +14,28 @@ use crate::keys::Keys;
 use crate::slab::Slab;
 use crate::table::Ticket;
 
+/// The slab of tickets, with copy-on-write while an image is being written.
 pub struct Tickets {
     slab: Slab<Ticket>,
-    copy: Option<Box<Copy>>,
+    copy: Option<Box<IncrementalCopy>>,
 }
 
-/// An image has its tickets in the order of their tokens, so the copy lists them all before it writes any.
-struct Copy {
+/// An image has its tickets in the order of their tokens, so the copy lists them all before it
+/// writes any.
+struct IncrementalCopy {
     /// The table version, the last token and the number of tickets when the copy was begun.
     version: u8,
     last_token: u64,
     count: usize,
+    /// The slab indices that have yet to be listed.
     unlisted: Range<u32>,
     /// The tokens and numbers of the listed tickets. Each step adds one sorted list.
     lists: BinaryHeap<Reverse<VecDeque<(u64, u32)>>>,
-    /// The tickets that have changed before their turn, as they were.
+    /// The tickets that changed or ended before they were written, by token, encoded as they were.
     saved: BTreeMap<u64, Vec<u8>>,
+    /// The token of the last ticket that was written, or 0.
     written_token: u64,
+    /// The number of written tickets, which must reach `count`.
     written: usize,
     /// What follows the tickets in the image.
     rest: Vec<u8>,
@@ -78,22 +85,17 @@ impl Tickets {
 
     /// Begin a copy of the present tickets, in place of any other.
     pub(crate) fn begin_copy(&mut self, version: u8, last_token: u64, rest: Vec<u8>) {
-        let (count, unlisted) = (self.slab.len(), 0..self.slab.end());
-        let (lists, saved, written_token, written) = Default::default();
-        self.copy = Some(
-            Copy {
-                version,
-                last_token,
-                count,
-                unlisted,
-                lists,
-                saved,
-                written_token,
-                written,
-                rest,
-            }
-            .into(),
-        );
+        self.copy = Some(Box::new(IncrementalCopy {
+            version,
+            last_token,
+            count: self.slab.len(),
+            unlisted: 0..self.slab.end(),
+            lists: BinaryHeap::new(),
+            saved: BTreeMap::new(),
+            written_token: 0,
+            written: 0,
+            rest,
+        }));
     }
 
     /// See `image::continue_dump`.
@@ -118,7 +120,7 @@ impl Tickets {
     }
 }
 
-impl Copy {
+impl IncrementalCopy {
     #[inline(never)]
     fn save<'a>(&mut self, ticket: &Ticket, key_of: impl Fn(u32) -> &'a [u8]) {
         if self.written_token < ticket.token && ticket.token <= self.last_token {
@@ -130,6 +132,7 @@ impl Copy {
         }
     }
 
+    /// List up to `count` more tickets, leaving out those that are newer than the copy.
     fn list(&mut self, slab: &Slab<Ticket>, count: usize) {
         let found = slab
             .iter_from(self.unlisted.start)
@@ -144,17 +147,21 @@ impl Copy {
             .map_or(self.unlisted.end, |&(_, number)| number + 1);
         list.retain(|&(token, _)| token <= self.last_token);
         list.sort_unstable();
-        self.lists
-            .extend((!list.is_empty()).then(|| Reverse(list.into())));
+        if !list.is_empty() {
+            self.lists.push(Reverse(list.into()));
+        }
     }
 
     /// Write the ticket with the next token. Return false if there is none.
     fn write_next(&mut self, slab: &Slab<Ticket>, keys: &Keys, image: &mut Vec<u8>) -> bool {
+        // Merge the lists and the saved tickets by token. If a ticket is in both, it leaves both,
+        // and the saved state is written.
         let saved = self.saved.first_entry();
-        let first = self
-            .lists
-            .peek_mut()
-            .filter(|list| saved.as_ref().is_none_or(|it| list.0[0].0 <= *it.key()));
+        let saved_token = saved.as_ref().map(|entry| *entry.key());
+        let first = self.lists.peek_mut().filter(|list| {
+            let (token, _) = list.0[0];
+            saved_token.is_none_or(|saved_token| token <= saved_token)
+        });
         let listed = first.and_then(|mut list| {
             if list.0.len() > 1 {
                 list.0.pop_front()
@@ -162,10 +169,8 @@ impl Copy {
                 PeekMut::pop(list).0.pop_front()
             }
         });
-        match (
-            saved.filter(|it| listed.is_none_or(|(token, _)| token == *it.key())),
-            listed,
-        ) {
+        let saved = saved.filter(|entry| listed.is_none_or(|(token, _)| token == *entry.key()));
+        match (saved, listed) {
             (Some(saved), _) => {
                 self.written_token = *saved.key();
                 image.append(&mut saved.remove());
@@ -227,19 +232,15 @@ mod tests {
 
         fn send(&mut self, requests: usize) {
             for _ in 0..requests {
-                let (id, lease) = (
-                    1 + self.below(KEYS),
-                    (1 + self.below(9000) as u32).to_be_bytes(),
-                );
-                let (key, other) = (
-                    format!("{id:04}").into_bytes(),
-                    format!("x{id:060}").into_bytes(),
-                );
+                let id = 1 + self.below(KEYS);
+                let lease = (1 + self.below(9000) as u32).to_be_bytes();
+                let key = format!("{id:04}").into_bytes();
+                let other = format!("x{id:060}").into_bytes();
                 let token = self
                     .table
                     .tickets
                     .get(self.table.ticket_of(&key))
-                    .map_or(1, |it| it.token)
+                    .map_or(1, |ticket| ticket.token)
                     .to_be_bytes();
                 let wait = 50_u32.to_be_bytes();
                 let (op, body) = match self.below(7) {
@@ -255,7 +256,8 @@ mod tests {
                     ),
                     _ => (wire::ACQUIRE, [&wait[..], &lease, &key].concat()),
                 };
-                let (mut batch, length) = (Batch::default(), (8 + body.len() as u16).to_be_bytes());
+                let mut batch = Batch::default();
+                let length = (8 + body.len() as u16).to_be_bytes();
                 batch
                     .push(
                         1 + self.below(2),
@@ -282,7 +284,9 @@ mod tests {
             (1, 30),
         ] {
             traffic.send(requests * 10);
-            let (expected, mut image, mut steps) = (dump(&traffic.table), Vec::new(), 1);
+            let expected = dump(&traffic.table);
+            let mut image = Vec::new();
+            let mut steps = 1;
             begin_dump(&mut traffic.table, &mut image);
             traffic.send(requests);
             while !continue_dump(&mut traffic.table, &mut image, step_bytes) {
@@ -302,7 +306,8 @@ mod tests {
         begin_dump(&mut traffic.table, &mut Vec::new());
         traffic.send(300);
         traffic.table.version = 1;
-        let (expected, mut image) = (dump(&traffic.table), Vec::new());
+        let expected = dump(&traffic.table);
+        let mut image = Vec::new();
         begin_dump(&mut traffic.table, &mut image);
         traffic.table.version = 2;
         while !continue_dump(&mut traffic.table, &mut image, 1000) {

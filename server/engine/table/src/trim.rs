@@ -3,7 +3,7 @@
 
 use crate::table::{Table, MS};
 
-/// A fall of this size is returned at once, because a trim takes longer the more it returns.
+/// If the footprint falls by this much, trim at once: a trim takes longer the more it returns.
 const STEP_BYTES: usize = 8 << 20;
 /// A smaller fall is returned at most once per `INTERVAL_NS`, because bursts would need it again.
 const LEAST_BYTES: usize = 1 << 19;
@@ -13,6 +13,7 @@ const INTERVAL_NS: u64 = 500 * MS;
 pub struct Trims {
     /// The highest footprint since the last trim.
     peak_bytes: usize,
+    /// The time of the last trim.
     last_ns: u64,
 }
 

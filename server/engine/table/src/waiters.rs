@@ -1,7 +1,11 @@
-//! Queues waiters, and grants keys to them. See `ticketing_server/table/python/waiters.py` and `grants.py`.
+//! Queues waiters, and decides who gets a key next.
+//!
+//! When a ticket or a wait ends, `hand_on` takes the first waiter of each affected key, and
+//! `can_be_granted` checks all of that waiter's keys. If a set still lacks one, nothing is granted.
+//! The set stays first in its queues, and is checked again when the missing key is handed on.
 
 use crate::constants_gen::WAIT_MS_FOREVER;
-use crate::counts::{Answer, Event, Op};
+use crate::counts::{Answer, Event, Op, WaitOutcome};
 use crate::keys::Names;
 use crate::ordered::UNSHRUNK_MAX;
 use crate::queues::Waiter;
@@ -14,9 +18,9 @@ impl Table {
     /// Add a waiter to the back of the queue for each of its keys. The waiter is not yet attached
     /// to a connection.
     #[inline(always)]
-    pub fn take_place(&mut self, waiter: Waiter) -> u32 {
+    pub fn enqueue(&mut self, waiter: Waiter) -> u32 {
         self.work += waiter.keys.cells().len();
-        self.waiting_sets += usize::from(waiter.is_of_set());
+        self.waiting_sets += usize::from(waiter.is_for_set());
         self.detached += 1;
         for &cell in waiter.keys.cells() {
             if self.keys[cell].queue == NONE {
@@ -39,7 +43,7 @@ impl Table {
     }
 
     /// Attach a detached waiter to a connection.
-    pub fn take_part(&mut self, number: u32, link: u32) {
+    pub fn mark_attached(&mut self, number: u32, link: u32) {
         let waiter = &self.waiters[number];
         for &cell in waiter.keys.cells() {
             self.queues[self.keys[cell].queue].attach(waiter.joined, number);
@@ -49,17 +53,18 @@ impl Table {
     }
 
     /// Attach a waiter, using the wait timeout and lease from its latest acquire request.
-    pub fn enter(&mut self, number: u32, link: u32, wait_ms: u32, lease_ms: u32, now: u64) {
+    pub fn start_wait(&mut self, number: u32, link: u32, wait_ms: u32, lease_ms: u32, now: u64) {
         let waiter = &mut self.waiters[number];
         waiter.lease_ms = lease_ms;
         waiter.arrived_ns = now;
         waiter.grace_end_ns = None;
-        self.timed_waiters -= usize::from(waiter.wait_end_ns.take().is_some());
+        self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
+        waiter.wait_end_ns = None;
         if wait_ms != WAIT_MS_FOREVER {
             self.set_wait(number, now + u64::from(wait_ms) * MS);
         }
         if self.waiters[number].link == NONE {
-            self.take_part(number, link);
+            self.mark_attached(number, link);
         } else {
             // The waiter keeps its place in the queues.
             self.remove_from_link(number);
@@ -75,13 +80,15 @@ impl Table {
         self.waits.add(end_ns, waiter.joined, number);
     }
 
+    /// Set when a detached waiter loses its place.
     pub fn set_grace(&mut self, number: u32, end_ns: u64) {
         let waiter = &mut self.waiters[number];
         waiter.grace_end_ns = Some(end_ns);
         self.graces.add(end_ns, waiter.joined, number);
     }
 
-    fn pass_over(&mut self, number: u32) {
+    /// Take a waiter from its link, and let later waiters overtake it. This sets no deadline.
+    fn mark_detached(&mut self, number: u32) {
         let waiter = &self.waiters[number];
         for &cell in waiter.keys.cells() {
             self.queues[self.keys[cell].queue].detach(waiter.joined);
@@ -93,31 +100,32 @@ impl Table {
         self.remove_from_link(number);
     }
 
-    /// Detach a waiter, and return its keys.
+    /// Detach a waiter, start its reattach grace, and return its keys for `hand_on`.
     pub fn detach(&mut self, number: u32, now: u64) -> Names {
         let keys = self.waiters[number].keys.clone();
         self.work += keys.cells().len();
-        self.pass_over(number);
+        self.mark_detached(number);
         let grace_ns = self.limits.reattach_grace_ms().saturating_mul(MS);
         self.set_grace(number, now.saturating_add(grace_ns));
         keys
     }
 
-    /// Remove a waiter and return it. The caller must pass its keys to `hand_on` or `settle`.
+    /// Remove a waiter and return it. The caller must pass its keys to `hand_on` or
+    /// `remove_unused_keys`.
     #[inline(always)]
     pub fn leave(&mut self, number: u32) -> Waiter {
         if self.waiters[number].link != NONE {
-            self.pass_over(number);
+            self.mark_detached(number);
         }
         self.line.remove(&mut self.waiters, number);
         self.waiting.remove(&mut self.waiters, number);
         let waiter = self.waiters.remove(number);
         self.work += waiter.keys.cells().len();
         self.detached -= 1;
-        self.waiting_sets -= usize::from(waiter.is_of_set());
+        self.waiting_sets -= usize::from(waiter.is_for_set());
         self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
-        if self.next_look == number {
-            self.next_look = waiter.after;
+        if self.scan_next == number {
+            self.scan_next = waiter.after;
         }
         for &cell in waiter.keys.cells() {
             let queue = self.keys[cell].queue;
@@ -131,15 +139,16 @@ impl Table {
     }
 
     /// Remove the table entries for keys that are free and have no waiters.
-    pub fn settle(&mut self, cells: &[u32]) {
+    pub fn remove_unused_keys(&mut self, cells: &[u32]) {
         for &cell in cells {
-            self.keys.settle(cell);
+            self.keys.remove_if_unused(cell);
         }
     }
 
+    /// Remove an attached waiter, reply with `timed_out`, and hand its keys on.
     pub fn time_out(&mut self, number: u32, now: u64) {
         let link = self.waiters[number].link;
-        self.touch(link);
+        self.mark_dirty(link);
         let waiter = self.give_up(number, "timed_out", now);
         wire::reply(
             &mut self.links[link].out,
@@ -148,7 +157,8 @@ impl Table {
             &[],
         );
         self.counts.count(waiter.op(), Answer::TimedOut);
-        self.counts.waits[1].add(now.saturating_sub(waiter.arrived_ns));
+        self.counts.waits[WaitOutcome::TimedOut as usize]
+            .add(now.saturating_sub(waiter.arrived_ns));
         self.hand_on(waiter.keys.cells(), now);
     }
 
@@ -156,6 +166,8 @@ impl Table {
         waiter.link != NONE && self.links[waiter.link].term != self.term
     }
 
+    /// Whether grants aren't paused, and the waiter is attached and first in line for keys whose
+    /// holders all tolerate it.
     pub fn can_be_granted(&self, number: u32) -> bool {
         let waiter = &self.waiters[number];
         self.grace_until.is_none()
@@ -200,23 +212,24 @@ impl Table {
                 }
             }
         }
-        self.settle(cells);
+        self.remove_unused_keys(cells);
     }
 
     /// Grant a waiter its keys, and go on with the waiters that may share them.
     pub fn grant(&mut self, number: u32, now: u64) {
-        let cell = self.grant_alone(number, now);
+        let cell = self.grant_one(number, now);
         if cell != NONE {
             self.grant_further(cell, GRANTS_PER_STEP - 1, now);
         }
     }
 
     /// Grant a waiter its keys. Return the key's cell if the ticket is shared, otherwise `NONE`.
-    pub(crate) fn grant_alone(&mut self, number: u32, now: u64) -> u32 {
+    pub(crate) fn grant_one(&mut self, number: u32, now: u64) -> u32 {
         let link = self.waiters[number].link;
-        self.touch(link);
+        self.mark_dirty(link);
         let waiter = self.leave(number);
-        let (op, waited_ns) = (waiter.op(), now.saturating_sub(waiter.arrived_ns));
+        let op = waiter.op();
+        let waited_ns = now.saturating_sub(waiter.arrived_ns);
         let shared = if let Names::Shared { cell, .. } = waiter.keys {
             cell
         } else {
@@ -238,10 +251,11 @@ impl Table {
         );
         self.counts.count(op, Answer::Granted);
         self.counts.handoffs += 1;
-        self.counts.waits[0].add(waited_ns);
+        self.counts.waits[WaitOutcome::Granted as usize].add(waited_ns);
         shared
     }
 
+    /// Refuse a request because `resource` has reached its limit.
     pub fn overloaded(
         &mut self,
         link: u32,
@@ -252,6 +266,6 @@ impl Table {
     ) {
         wire::reply(&mut self.links[link].out, wire::OVERLOADED, request_id, &[]);
         self.counts.count(op, Answer::Overloaded);
-        self.counts.tell(|| Event::Limit(resource, limit));
+        self.counts.report(|| Event::Limit(resource, limit));
     }
 }

@@ -1,4 +1,7 @@
 //! Parses requests from version 4 and 5 frames and from log entries, and encodes replies.
+//!
+//! A frame is an op (1 byte), the length of the body (2 bytes) and the body. Integers are
+//! big-endian. `spec/PROTOCOL.md` defines the bodies.
 
 use crate::constants_gen::{
     client_body_bytes, HOLDER_LIMIT_MIN, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN,
@@ -12,17 +15,18 @@ pub use crate::constants_gen::{
     SET_KEYS_MAX,
 };
 
-// These codes are not part of the protocol. They match those in `protocol/commands.py`.
+// These codes are internal: no client sends or receives them.
 
 /// A version 3 release request, which lists all of the ticket's keys.
 pub const RELEASE_KEYS: u8 = 3;
 pub const CONNECT: u8 = 1;
 pub const DISCONNECT: u8 = 2;
 pub const FORCE_RELEASE: u8 = 4;
+/// The reply to a `RELEASE_KEYS` whose keys overlap the ticket's, but aren't the same.
 pub const OTHER_KEYS: u8 = 1;
 
 /// The size of the two 64-bit fields at the start of every request except ping and inspect.
-const FIXED: usize = 16;
+const FIXED_BYTES: usize = 16;
 pub const LEASE_BYTES: usize = 4;
 pub const LIMIT_BYTES: usize = 2;
 
@@ -33,8 +37,9 @@ pub const LIMIT_BYTES: usize = 2;
 pub struct Command {
     pub op: u8,
     pub request_id: u64,
-    /// The eight bytes after the request id: the wait and lease of an acquire, the token of a release
-    /// or an extend, or the request id that a cancel names. For a connect, it is the client id.
+    /// The eight bytes after the request id: the wait and lease of an acquire, the token of a
+    /// release or an extend, or the request id that a cancel names. For a connect, it is the client
+    /// id.
     pub operand: u64,
     pub tail: (u32, u32),
 }
@@ -50,6 +55,18 @@ impl Command {
         }
     }
 
+    /// The wait timeout of an acquire request. With 0, the request is never queued.
+    #[inline(always)]
+    pub fn wait_ms(&self) -> u32 {
+        (self.operand >> 32) as u32
+    }
+
+    /// The lease of an acquire request.
+    #[inline(always)]
+    pub fn lease_ms(&self) -> u32 {
+        self.operand as u32
+    }
+
     pub fn tail<'a>(&self, payload: &'a [u8]) -> &'a [u8] {
         &payload[self.tail.0 as usize..self.tail.1 as usize]
     }
@@ -57,12 +74,13 @@ impl Command {
     /// Iterate over the keys that the request names.
     pub fn keys<'a>(&self, payload: &'a [u8]) -> impl Iterator<Item = &'a [u8]> + Clone {
         let tail = self.tail(payload);
-        let (one, set): (_, &[u8]) = match self.op {
-            CONNECT | DISCONNECT => (None, &[0]),
+        const EMPTY_SET: &[u8] = &[0];
+        let (one, set) = match self.op {
+            CONNECT | DISCONNECT => (None, EMPTY_SET),
             ACQUIRE_SET | RELEASE_KEYS => (None, tail),
-            EXTEND => (Some(&tail[LEASE_BYTES..]), &[0]),
-            ACQUIRE_LIMITED => (Some(&tail[LIMIT_BYTES..]), &[0]),
-            _ => (Some(tail), &[0]),
+            EXTEND => (Some(&tail[LEASE_BYTES..]), EMPTY_SET),
+            ACQUIRE_LIMITED => (Some(&tail[LIMIT_BYTES..]), EMPTY_SET),
+            _ => (Some(tail), EMPTY_SET),
         };
         one.into_iter().chain(keys(set))
     }
@@ -98,15 +116,15 @@ pub fn is_sharing_op(op: u8) -> bool {
     op == ACQUIRE_LIMITED || op == INSPECT
 }
 
-/// Parse the acquire and release frames at the start of `data[at..]` that are as long as the first, and
-/// return where they end. Nearly all frames take this shortcut. It is fast because the position of a
-/// frame doesn't depend on reading the one before it.
+/// Parse the acquire and release frames at the start of `data[at..]` that are as long as the first,
+/// and return where they end. Nearly all frames take this shortcut. It is fast because the position
+/// of a frame doesn't depend on reading the one before it.
 #[inline(always)]
 pub fn read_uniform(data: &[u8], mut at: usize, commands: &mut Vec<Command>) -> usize {
     let Some(&[_, 0, body]) = data[at..].first_chunk() else {
         return at;
     };
-    if !(FIXED + 1..=FIXED + KEY_BYTES_MAX).contains(&body.into()) {
+    if !(FIXED_BYTES + 1..=FIXED_BYTES + KEY_BYTES_MAX).contains(&body.into()) {
         return at;
     }
     for frame in data[at..].chunks_exact(HEADER_BYTES + usize::from(body)) {
@@ -117,7 +135,7 @@ pub fn read_uniform(data: &[u8], mut at: usize, commands: &mut Vec<Command>) -> 
             break;
         }
         let tail = (
-            (at + HEADER_BYTES + FIXED) as u32,
+            (at + HEADER_BYTES + FIXED_BYTES) as u32,
             (at + frame.len()) as u32,
         );
         commands.push(Command {
@@ -163,7 +181,7 @@ pub fn frame(data: &[u8], at: usize, end: usize, may_share: bool) -> Frame {
     let (operand, tail) = if op == INSPECT {
         (0, body + 8)
     } else {
-        (u64_at(data, body + 8), body + FIXED)
+        (u64_at(data, body + 8), body + FIXED_BYTES)
     };
     let tail = tail..body + length;
     if op == ACQUIRE_LIMITED && u16_at(data, tail.start) < HOLDER_LIMIT_MIN {
@@ -241,16 +259,16 @@ pub fn read_frames(
 /// Parse the version 3 requests in `data[at..end]`. Return false if any request is invalid.
 pub fn read_version_3(data: &[u8], mut at: usize, end: usize, commands: &mut Vec<Command>) -> bool {
     while at < end {
-        if end - at < HEADER_BYTES + FIXED {
+        if end - at < HEADER_BYTES + FIXED_BYTES {
             return false;
         }
         let op = data[at];
         let length = usize::from(data[at + 1]) << 8 | usize::from(data[at + 2]);
         let body = at + HEADER_BYTES;
-        if length < FIXED || body + length > end {
+        if length < FIXED_BYTES || body + length > end {
             return false;
         }
-        let tail = &data[body + FIXED..body + length];
+        let tail = &data[body + FIXED_BYTES..body + length];
         let is_valid = match op {
             ACQUIRE => (1..=KEY_BYTES_MAX).contains(&tail.len()),
             ACQUIRE_SET | RELEASE_KEYS => are_keys(tail),
@@ -263,7 +281,7 @@ pub fn read_version_3(data: &[u8], mut at: usize, end: usize, commands: &mut Vec
             op,
             request_id: u64_at(data, body),
             operand: u64_at(data, body + 8),
-            tail: ((body + FIXED) as u32, (body + length) as u32),
+            tail: ((body + FIXED_BYTES) as u32, (body + length) as u32),
         });
         at = body + length;
     }
@@ -283,8 +301,9 @@ pub fn reply(out: &mut Vec<u8>, op: u8, id: u64, more: &[u8]) {
 /// Append a `granted` reply to `out`.
 #[inline(always)]
 pub fn granted(out: &mut Vec<u8>, request_id: u64, token: u64, waited_ms: u32) {
-    let mut frame = [0; HEADER_BYTES + 20];
-    frame[..3].copy_from_slice(&[GRANTED, 0, 20]);
+    const BODY_BYTES: u8 = 20;
+    let mut frame = [0; HEADER_BYTES + BODY_BYTES as usize];
+    frame[..3].copy_from_slice(&[GRANTED, 0, BODY_BYTES]);
     frame[3..11].copy_from_slice(&request_id.to_be_bytes());
     frame[11..19].copy_from_slice(&token.to_be_bytes());
     frame[19..].copy_from_slice(&waited_ms.to_be_bytes());

@@ -1,4 +1,8 @@
-//! Estimates the cost of executing requests. See `ticketing_server/table/python/work.py`.
+//! Estimates the cost of requests before they run, in keys processed.
+//!
+//! A small request can cause much work: one release may free 16 keys, each of which unblocks a set.
+//! A leader uses these estimates to limit a log entry, and to divide it fairly among clients.
+//! Unlike `Table::work`, they needn't match between replicas.
 
 use crate::inspect::WORK_PER_INSPECT;
 use crate::keys::Names;
@@ -6,24 +10,26 @@ use crate::slab::NONE;
 use crate::table::Table;
 use crate::wire::{self, Command, SET_KEYS_MAX};
 
+/// The cost of adding a waiter, apart from the cost for each key of a set.
 const JOIN_COST: usize = 3;
 
 impl Table {
     /// Decide how many of a client's commands to accept, and return that number and their total
-    /// cost. `room` is the remaining work budget. The last accepted command may take the total over
+    /// cost. `budget` is the work that remains. The last accepted command may take the total over
     /// budget.
     pub fn fit_to_budget(
         &self,
         client: u64,
         commands: &[Command],
         data: &[u8],
-        room: usize,
+        budget: usize,
     ) -> (usize, usize) {
-        let (mut count, mut cost) = (0, 0);
+        let mut count = 0;
+        let mut cost = 0;
         for command in commands {
             count += 1;
             cost += self.cost(client, command, command.tail(data));
-            if cost >= room {
+            if cost >= budget {
                 break;
             }
         }
@@ -32,9 +38,7 @@ impl Table {
 
     fn cost(&self, client: u64, command: &Command, tail: &[u8]) -> usize {
         match command.op {
-            wire::ACQUIRE if command.operand >> 32 != 0 && self.keys.find(tail) != NONE => {
-                JOIN_COST
-            }
+            wire::ACQUIRE if command.wait_ms() != 0 && self.keys.find(tail) != NONE => JOIN_COST,
             wire::ACQUIRE_SET => JOIN_COST + usize::from(tail[0]),
             wire::ACQUIRE_LIMITED => JOIN_COST,
             wire::INSPECT => WORK_PER_INSPECT,
@@ -47,7 +51,7 @@ impl Table {
             wire::CANCEL => {
                 let cells = self
                     .waiters_of(client, command.operand)
-                    .flat_map(|it| self.waiters[it].keys.cells());
+                    .flat_map(|waiter| self.waiters[waiter].keys.cells());
                 1 + cells.map(|&cell| 1 + self.cost_behind(cell)).sum::<usize>()
             }
             _ => 1,

@@ -71,7 +71,7 @@ class Secrets:
         self._lengths = sorted(set(map(len, self._owners)), reverse=True)
 
     @property
-    def misfit(self) -> str:
+    def mismatch_text(self) -> str:
         """The error text for a client whose MAC doesn't match any of the secrets."""
         if self._secrets == [("", b"")]:
             return "mac: the client uses a secret, but this server has none"
@@ -87,7 +87,10 @@ class Secrets:
 
     def owner_of(self, key: bytes) -> str:
         """Return the name of the restricted secret with the longest prefix of a key, or ""."""
-        return next(filter(None, (self._owners.get(key[:n]) for n in self._lengths)), "")
+        for length in self._lengths:
+            if name := self._owners.get(key[:length]):
+                return name
+        return ""
 
     def prefix_of(self, value: bytes) -> bytes | None:
         """Return the key prefix of one of these secrets, or None if it has no access rule."""

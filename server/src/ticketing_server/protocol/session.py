@@ -85,7 +85,10 @@ class Taken(NamedTuple):
 
     def without(self, places: Container[int]) -> Taken:
         """Remove the requests at these positions. Pings are frames, but not requests."""
-        frames, kept, at, place = self.frames, [], 0, 0
+        frames = self.frames
+        kept = []
+        at = 0
+        place = 0
         while at < len(frames):
             end = at + wire.HEADER_BYTES + (frames[at + 1] << 8 | frames[at + 2])
             if frames[at] != c.OP_PING:
@@ -195,7 +198,7 @@ class Session:
         )
         if matched is None:
             delay_ms = auth.refusal_delay_ms(self._entropy)
-            text = authority.secrets.misfit
+            text = authority.secrets.mismatch_text
             raise Closing(c.ERROR_AUTH_FAILED, text, delay_ms=delay_ms)
         name, secret = matched
         frame = self._welcome(secret, hello.client_nonce, authority)

@@ -54,7 +54,7 @@ _SET_REPLIES = {
 }
 
 
-class _Broken(Exception):
+class _ProtocolViolation(Exception):
     """Raised on a protocol violation. The connection is closed without an error frame."""
 
 
@@ -78,8 +78,8 @@ class SessionV3:
 
     __slots__ = (
         "_accepted",
-        "_drains",
         "_entropy",
+        "_is_draining",
         "_leader_slot",
         "_next_id",
         "_unanswered",
@@ -105,7 +105,7 @@ class SessionV3:
         Each value is a pair: the client's request id, and a flag that is true for multi-key
         requests.
         """
-        self._drains = False
+        self._is_draining = False
 
     # Handshake
 
@@ -115,19 +115,22 @@ class SessionV3:
         if len(data) < v3.ANSWER_BYTES:
             self.rest = data
             return None
-        answer, self.rest = data[: v3.ANSWER_BYTES], data[v3.ANSWER_BYTES :]
+        answer = data[: v3.ANSWER_BYTES]
+        self.rest = data[v3.ANSWER_BYTES :]
         fingerprint = authority.fingerprint or FINGERPRINT_STANDALONE
         matched = authority.secrets.match(
             answer, lambda secret: client_mac(secret, self.greeting, fingerprint)
         )
-        drawn, spread = self._entropy[:_CLIENT_ID_BYTES], self._entropy[_CLIENT_ID_BYTES:]
+        client_id = self._entropy[:_CLIENT_ID_BYTES]
+        delay_entropy = self._entropy[_CLIENT_ID_BYTES:]
         if matched is None:
-            text = f"{authority.secrets.misfit}, or the fingerprint is wrong"
-            delay_ms = auth.refusal_delay_ms(spread)
+            text = f"{authority.secrets.mismatch_text}, or the fingerprint is wrong"
+            delay_ms = auth.refusal_delay_ms(delay_entropy)
             raise Closing(c.ERROR_AUTH_FAILED, text, delay_ms=delay_ms)
         self._accepted = bytes((v3.VERDICT_ACCEPTED,))
         self._leader_slot = authority.leader_slot
-        return Welcome(drawn, 0, LABEL, matched[0], self._accepted, matched[1])
+        name, secret = matched
+        return Welcome(client_id, 0, LABEL, name, self._accepted, secret)
 
     # Requests
 
@@ -145,9 +148,9 @@ class SessionV3:
                     break
                 self._take(op, data[at + HEADER_BYTES : end], commands, out)
                 at = end
-        except _Broken as broken:
+        except _ProtocolViolation as violation:
             self.rest = b""
-            return Taken(b"", commands, Closing(c.ERROR_BAD_FRAME, str(broken)))
+            return Taken(b"", commands, Closing(c.ERROR_BAD_FRAME, str(violation)))
         self.rest = data[at:]
         return Taken(b"", commands, None)
 
@@ -155,18 +158,18 @@ class SessionV3:
         """Convert a request to a command, or reject it with an error."""
         request_id = body[: len(_NO_ID)]
         if request_id == _NO_ID:
-            raise _Broken("request_id must be greater than 0 (got 0)")
-        own_id = _ID.pack(self._next_id)
+            raise _ProtocolViolation("request_id must be greater than 0 (got 0)")
+        internal_id = _ID.pack(self._next_id)
         self._next_id += 1
-        self._unanswered[own_id] = (request_id, op in _SET_OPS)
+        self._unanswered[internal_id] = (request_id, op in _SET_OPS)
         keys = _split_keys(body[_head_bytes(op) :]) if op in _SET_OPS else None
         try:
             if op in _ACQUIRE_OPS:
-                commands.append(_acquire(own_id, body, keys))
+                commands.append(_acquire(internal_id, body, keys))
             else:
-                commands.append(_release(own_id, body, keys))
+                commands.append(_release(internal_id, body, keys))
         except _RequestRejected as refused:
-            out.append(wire.error(refused.code, "", own_id))
+            out.append(wire.error(refused.code, "", internal_id))
 
     # Replies
 
@@ -184,7 +187,7 @@ class SessionV3:
             at += HEADER_BYTES + length
             if op != _DROPPED_OP:
                 replies.append(self._translate(op, body))
-        if self._drains:
+        if self._is_draining:
             replies += [
                 _error(request_id, v3.ERROR_NOT_ACTIVE)
                 for request_id, _ in self._unanswered.values()
@@ -193,8 +196,9 @@ class SessionV3:
         return b"".join(replies)
 
     def _translate(self, op: int, body: bytes) -> bytes:
-        own_id, rest = body[: len(_NO_ID)], body[len(_NO_ID) :]
-        request_id, is_set = self._unanswered.pop(own_id)
+        internal_id = body[: len(_NO_ID)]
+        rest = body[len(_NO_ID) :]
+        request_id, is_set = self._unanswered.pop(internal_id)
         if op == c.REPLY_ERROR and rest[0] == c.ERROR_NOT_SERVING:
             slot = bytes((self._leader_slot,))
             return _HEADER.pack(v3.REPLY_MOVED, len(request_id) + 1) + request_id + slot
@@ -225,7 +229,7 @@ class SessionV3:
 
     def farewell(self, leader: bytes = b"") -> bytes:
         """Return b"", and make the next `render` call reject all unanswered requests."""
-        self._drains = True
+        self._is_draining = True
         return b""
 
     def know_leader(self, slot: int, address: bytes) -> bytes:
@@ -244,26 +248,26 @@ class SessionV3:
 def _check_header(op: int, length: int) -> None:
     bounds = v3.CLIENT_BODY_BYTES.get(op)
     if bounds is None:
-        raise _Broken(f"op must be one of A S R G (got 0x{op:02X})")
+        raise _ProtocolViolation(f"op must be one of A S R G (got 0x{op:02X})")
     if not bounds[0] <= length <= bounds[1]:
-        raise _Broken(f"length must be {bounds[0]} to {bounds[1]} (got {length})")
+        raise _ProtocolViolation(f"length must be {bounds[0]} to {bounds[1]} (got {length})")
 
 
 def _head_bytes(op: int) -> int:
     return _ACQUIRE_HEAD.size if op in _ACQUIRE_OPS else _RELEASE_HEAD.size
 
 
-def _acquire(own_id: bytes, body: bytes, keys: list[bytes] | None) -> Command:
+def _acquire(internal_id: bytes, body: bytes, keys: list[bytes] | None) -> Command:
     _, wait_s, lease_s = _ACQUIRE_HEAD.unpack_from(body)
     if not v3.LEASE_S_MIN <= lease_s <= v3.LEASE_S_MAX:
         raise _RequestRejected(v3.ERROR_BAD_LEASE)
     operand = _WAIT_AND_LEASE_MS.pack(wait_s * _MS_PER_S, lease_s * _MS_PER_S)
     if keys is None:
-        return (wire.ACQUIRE, own_id, operand, _checked_key(body[_ACQUIRE_HEAD.size :]))
-    return (wire.ACQUIRE_SET, own_id, operand, _checked_set(keys))
+        return (wire.ACQUIRE, internal_id, operand, _checked_key(body[_ACQUIRE_HEAD.size :]))
+    return (wire.ACQUIRE_SET, internal_id, operand, _checked_set(keys))
 
 
-def _release(own_id: bytes, body: bytes, keys: list[bytes] | None) -> Command:
+def _release(internal_id: bytes, body: bytes, keys: list[bytes] | None) -> Command:
     _, token = _RELEASE_HEAD.unpack_from(body)
     if token == bytes(_TOKEN_BYTES):
         raise _RequestRejected(v3.ERROR_BAD_TOKEN)
@@ -271,23 +275,23 @@ def _release(own_id: bytes, body: bytes, keys: list[bytes] | None) -> Command:
         named: tuple[bytes, ...] = (_checked_key(body[_RELEASE_HEAD.size :]),)
     else:
         named = _checked_set(keys)
-    return (RELEASE_KEYS, own_id, token, named)
+    return (RELEASE_KEYS, internal_id, token, named)
 
 
 def _split_keys(tail: bytes) -> list[bytes]:
     """Parse the keys of a multi-key request.
 
-    Raise _Broken if their lengths don't add up to the size of the body.
+    Raise _ProtocolViolation if their lengths don't add up to the size of the body.
     """
     keys: list[bytes] = []
     at = 1
     for _ in range(tail[0]):
         if at >= len(tail) or at + 1 + tail[at] > len(tail):
-            raise _Broken(f"keys: the body ends before key {len(keys) + 1} of {tail[0]}")
+            raise _ProtocolViolation(f"keys: the body ends before key {len(keys) + 1} of {tail[0]}")
         keys.append(tail[at + 1 : at + 1 + tail[at]])
         at += 1 + tail[at]
     if at != len(tail):
-        raise _Broken(f"keys: {len(tail) - at} more bytes after the last key")
+        raise _ProtocolViolation(f"keys: {len(tail) - at} more bytes after the last key")
     return keys
 
 

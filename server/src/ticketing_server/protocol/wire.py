@@ -264,7 +264,9 @@ def _check_header(data: bytes, at: int, known: _Bounds) -> tuple[int, int]:
 
 def _read_long(op: int, body: bytes) -> Command:
     """Parse a request that the precompiled Structs don't cover."""
-    request_id, operand, tail = body[:8], body[8:16], body[16:]
+    request_id = body[:8]
+    operand = body[8:16]
+    tail = body[16:]
     if op == c.OP_ACQUIRE_SET:
         try:
             return (ACQUIRE_SET, request_id, operand, read_keys(tail))

@@ -108,7 +108,8 @@ def _read_connect(body: bytes, term: int, number: int, table_version: int) -> Li
     client, leaves = _CONNECT.unpack_from(body)
     link = Link(term, number, client, leaves=leaves)
     if more := body[_CONNECT.size :]:
-        link.label, link.prefix = more[1 : 1 + more[0]], more[2 + more[0] :]
+        link.label = more[1 : 1 + more[0]]
+        link.prefix = more[2 + more[0] :]
         fits = len(link.label) <= c.LABEL_BYTES_MAX and len(link.prefix) <= c.KEY_BYTES_MAX
         if table_version < SHARING_VERSION or not fits or more != label_and_prefix(link):
             raise ValueError(f"the label and prefix of connection {number} can't be read")

@@ -35,6 +35,8 @@ Increment it whenever the interface or a lock table rule changes. Otherwise, a n
 package would diverge from the others.
 """
 _U64_MAX = (1 << 64) - 1
+_TICKETS_PER_COST = 5
+"""About how many tickets are copied in a microsecond."""
 
 
 def library() -> Any:
@@ -131,9 +133,9 @@ class CompiledTable:
         requests, used = counted
         return new_run((link, FRAMES, data[:used], [], requests))
 
-    def fit_to_budget(self, run: TurnRun, room: int) -> tuple[int, int]:
+    def fit_to_budget(self, run: TurnRun, budget: int) -> tuple[int, int]:
         link, kind, body, _, _ = run
-        fitting: tuple[int, int] = self._core.fit_to_budget(link.client, kind, body, room)
+        fitting: tuple[int, int] = self._core.fit_to_budget(link.client, kind, body, budget)
         return fitting
 
     def apply_batch(
@@ -185,7 +187,8 @@ class CompiledTable:
     def copy_cost(self) -> int:
         sizes: dict[str, int] = self._library.sizes(self._core)
         waiters = sizes["attached"] + sizes["held_back"] + sizes["detached"]
-        return (sizes["used_keys"] + sizes["shared_tickets"]) // 5 + waiters + sizes["connections"]
+        tickets = sizes["used_keys"] + sizes["shared_tickets"]
+        return tickets // _TICKETS_PER_COST + waiters + sizes["connections"]
 
     @property
     def version(self) -> int:
@@ -213,7 +216,8 @@ class CompiledTable:
         return int(self._core.waiting_sets)
 
     def counts(self) -> TableCounts:
-        sizes, counts = self._library.sizes(self._core), self._library.counts(self._core)
+        sizes = self._library.sizes(self._core)
+        counts = self._library.counts(self._core)
         bounds = tuple(counts["bounds_ns"])
         return TableCounts(
             results=counts["results"],
@@ -227,7 +231,7 @@ class CompiledTable:
             held_back=sizes["held_back"],
             detached=sizes["detached"],
             longest_queue=counts["longest_queue"],
-            wait={name: Histogram(bounds, *of) for name, of in counts["waits"].items()},
+            wait={name: Histogram(bounds, *times) for name, times in counts["waits"].items()},
             hold=Histogram(bounds, *counts["hold"]),
             shared_tickets=sizes["shared_tickets"],
             shared_keys=sizes["shared_keys"],

@@ -3,9 +3,9 @@
 Almost every request creates or removes a lease, but few leases ever expire. This module therefore
 makes adding or removing an item a single dict operation, and sorts items only when necessary.
 
-Time is divided into intervals (`place` in the code). Intervals are 67 ms long for the next minute,
-and 17 s long after that. Items whose deadlines fall in the same interval are stored in one or more
-unsorted dicts, called buckets.
+Time is divided into intervals. They are 67 ms long for the next minute, and 17 s long after that.
+Items whose deadlines fall in the same interval are stored in one or more unsorted dicts, called
+buckets.
 
 The work is done in small steps, even if many items expire at once. A full bucket is sorted by the
 next call to `open`, and then accepts no more items. When an interval starts, only the first item in
@@ -37,9 +37,9 @@ _FAR_BITS = 34
 
 Otherwise, widely scattered deadlines would each need their own bucket.
 """
-_NEAR_PLACES = 1024
+_NEAR_INTERVALS = 1024
 _SWEEP_BUCKETS_MIN = 256
-_STALE_LOOKS = 64
+_STALE_SKIPS_MAX = 64
 
 
 class Deadlines(Generic[OrderT, ItemT]):
@@ -65,7 +65,7 @@ class Deadlines(Generic[OrderT, ItemT]):
         """Full buckets that still have to be sorted."""
         self._recent: dict[OrderT, ItemT] = {}
         """Items added to a current or past time interval since the last `first_due` call."""
-        self._places: list[tuple[int, int]] = []
+        self._intervals: list[tuple[int, int]] = []
         """A heap of time intervals, as (start time, interval number) pairs."""
         self._begun: list[tuple[int, OrderT, int, dict[OrderT, ItemT], list[OrderT]]] = []
         """A heap of the buckets whose time interval has started.
@@ -89,36 +89,36 @@ class Deadlines(Generic[OrderT, ItemT]):
 
     def bucket(self, deadline_ns: int) -> dict[OrderT, ItemT]:
         """Return the bucket (a dict) for items with this deadline."""
-        place = deadline_ns >> BUCKET_BITS
-        if place <= self._opened:
+        interval = deadline_ns >> BUCKET_BITS
+        if interval <= self._opened:
             self.earliest_ns = min(self.earliest_ns, max(deadline_ns, self.floor_ns))
             return self._recent
-        begins_ns = place << BUCKET_BITS
-        if place - self._opened > _NEAR_PLACES:
-            place = ~(deadline_ns >> _FAR_BITS)
-            begins_ns = ~place << _FAR_BITS
-        bucket = self.by_place.get(place)
+        begins_ns = interval << BUCKET_BITS
+        if interval - self._opened > _NEAR_INTERVALS:
+            interval = ~(deadline_ns >> _FAR_BITS)
+            begins_ns = ~interval << _FAR_BITS
+        bucket = self.by_place.get(interval)
         if bucket is not None and len(bucket) < BUCKET_ITEMS:
             return bucket
         if bucket is not None:
-            self._full.setdefault(place, []).append(bucket)
+            self._full.setdefault(interval, []).append(bucket)
             self._unordered.append(bucket)
             self.earliest_ns = 0
         else:
-            heappush(self._places, (begins_ns, place))
+            heappush(self._intervals, (begins_ns, interval))
             self.earliest_ns = min(self.earliest_ns, max(begins_ns, self.floor_ns))
             if len(self.by_place) > self._sweep_at:
                 # Leave empty time intervals for the next call to `open` to remove. Removing them
                 # here is unsafe, because the caller may be about to add an item to an empty bucket.
                 self.earliest_ns = 0
-        bucket = self.by_place[place] = {}
+        bucket = self.by_place[interval] = {}
         return bucket
 
     def open(self, now_ns: int) -> None:
         """Record the current time, and sort any newly filled buckets for `first_due`."""
         self._opened = max(self._opened, now_ns >> BUCKET_BITS)
         for bucket in self._unordered:
-            self._put_in_order(bucket)
+            self._sort_bucket(bucket)
         self._unordered.clear()
         if len(self.by_place) > self._sweep_at:
             self._sweep()
@@ -130,10 +130,15 @@ class Deadlines(Generic[OrderT, ItemT]):
         """
         if self._recent:
             self._begin_recent()
-        begun, places = self._begun, self._places
+        begun = self._begun
+        intervals = self._intervals
         while True:
-            if places and places[0][0] <= now_ns and (not begun or places[0][0] <= begun[0][0]):
-                self._begin_place(heappop(places)[1])
+            if (
+                intervals
+                and intervals[0][0] <= now_ns
+                and (not begun or intervals[0][0] <= begun[0][0])
+            ):
+                self._begin_interval(heappop(intervals)[1])
                 continue
             if not begun:
                 return None
@@ -143,13 +148,13 @@ class Deadlines(Generic[OrderT, ItemT]):
                 return None
             if self._is_due_at(due_ns, bucket.get(order)):
                 return at_ns
-            self._pass()
+            self._advance_head()
 
     def take_first(self) -> ItemT:
         """Remove and return the expired item that `first_due` just found."""
         _, order, _, bucket, _ = self._begun[0]
         item = bucket.pop(order)
-        self._pass()
+        self._advance_head()
         return item
 
     def look_ahead(self) -> None:
@@ -161,14 +166,18 @@ class Deadlines(Generic[OrderT, ItemT]):
         """
         if self._recent:
             self._begin_recent()
-        begun, places = self._begun, self._places
-        for _ in range(_STALE_LOOKS):
-            if not begun or self._is_due_at(begun[0][0], begun[0][3].get(begun[0][1])):
+        begun = self._begun
+        intervals = self._intervals
+        for _ in range(_STALE_SKIPS_MAX):
+            if not begun:
                 break
-            self._pass()
-        while places and self._is_empty(places[0][1]):
-            self._drop_place(heappop(places)[1])
-        earliest_ns = min(begun[0][0] if begun else NEVER, places[0][0] if places else NEVER)
+            due_ns, order, _, bucket, _ = begun[0]
+            if self._is_due_at(due_ns, bucket.get(order)):
+                break
+            self._advance_head()
+        while intervals and self._is_empty(intervals[0][1]):
+            self._drop_interval(heappop(intervals)[1])
+        earliest_ns = min(begun[0][0] if begun else NEVER, intervals[0][0] if intervals else NEVER)
         self.earliest_ns = NEVER if earliest_ns == NEVER else max(earliest_ns, self.floor_ns)
 
     def _is_due_at(self, due_ns: int, item: ItemT | None) -> bool:
@@ -176,16 +185,17 @@ class Deadlines(Generic[OrderT, ItemT]):
 
     # Buckets whose time interval has started
 
-    def _begin_place(self, place: int) -> None:
-        for bucket in self._full.pop(place, ()):
+    def _begin_interval(self, interval: int) -> None:
+        for bucket in self._full.pop(interval, ()):
             self._begin(bucket)
-        last = self.by_place.pop(place)
-        self._put_in_order(last)
+        last = self.by_place.pop(interval)
+        self._sort_bucket(last)
         self._begin(last)
 
     def _begin_recent(self) -> None:
-        recent, self._recent = self._recent, {}
-        self._put_in_order(recent)
+        recent = self._recent
+        self._recent = {}
+        self._sort_bucket(recent)
         self._begin(recent)
 
     def _begin(self, bucket: dict[OrderT, ItemT]) -> None:
@@ -196,7 +206,7 @@ class Deadlines(Generic[OrderT, ItemT]):
             due_ns = self._due_ns(bucket[order])
             heappush(self._begun, (due_ns, order, next(self._serials), bucket, later))
 
-    def _pass(self) -> None:
+    def _advance_head(self) -> None:
         """Replace the item at the top of the heap with the next item from the same bucket."""
         _, _, _, bucket, later = self._begun[0]
         if len(later) > 2 * len(bucket):
@@ -214,26 +224,26 @@ class Deadlines(Generic[OrderT, ItemT]):
 
     # Buckets whose time interval is in the future
 
-    def _put_in_order(self, bucket: dict[OrderT, ItemT]) -> None:
+    def _sort_bucket(self, bucket: dict[OrderT, ItemT]) -> None:
         """Sort a bucket's items by deadline, then by key."""
         if len(bucket) > 1:
             due_ns = self._due_ns
-            places = sorted([(due_ns(item), order) for order, item in bucket.items()])
-            items = [(order, bucket[order]) for _, order in places]
+            by_deadline = sorted([(due_ns(item), order) for order, item in bucket.items()])
+            items = [(order, bucket[order]) for _, order in by_deadline]
             bucket.clear()
             bucket.update(items)
 
-    def _is_empty(self, place: int) -> bool:
-        return not self.by_place[place] and not any(self._full.get(place, ()))
+    def _is_empty(self, interval: int) -> bool:
+        return not self.by_place[interval] and not any(self._full.get(interval, ()))
 
-    def _drop_place(self, place: int) -> None:
-        del self.by_place[place]
-        self._full.pop(place, None)
+    def _drop_interval(self, interval: int) -> None:
+        del self.by_place[interval]
+        self._full.pop(interval, None)
 
     def _sweep(self) -> None:
         """Remove empty time intervals, so that they don't accumulate in memory."""
-        for place in [place for place in self.by_place if self._is_empty(place)]:
-            self._drop_place(place)
-        self._places = [entry for entry in self._places if entry[1] in self.by_place]
-        heapify(self._places)
+        for interval in [interval for interval in self.by_place if self._is_empty(interval)]:
+            self._drop_interval(interval)
+        self._intervals = [entry for entry in self._intervals if entry[1] in self.by_place]
+        heapify(self._intervals)
         self._sweep_at = max(_SWEEP_BUCKETS_MIN, 2 * len(self.by_place))

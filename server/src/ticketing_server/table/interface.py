@@ -157,8 +157,8 @@ class Table(Protocol):
         That is always the case for a request that the table's `version` doesn't support.
         """
 
-    def fit_to_budget(self, run: TurnRun, room: int) -> tuple[int, int]:
-        """Return how many of a run's requests fit in the work budget `room`, and their cost.
+    def fit_to_budget(self, run: TurnRun, budget: int) -> tuple[int, int]:
+        """Return how many of a run's requests fit in `budget`, and their cost.
 
         At least one request is always included, and the last one may exceed the budget.
         """

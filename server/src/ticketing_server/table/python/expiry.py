@@ -53,7 +53,7 @@ class TimedTable(GrantingTable):
         """
         self._detach_at = NEVER
         """When to detach the waiters whose clients still haven't reconnected."""
-        self._look_below = 0
+        self._scan_end = 0
         """The sequence number at which the current scan of waiters stops.
 
         The value is 0 if no scan is in progress.
@@ -133,7 +133,7 @@ class TimedTable(GrantingTable):
             self._waits.earliest_ns,
             self._graces.earliest_ns,
             NEVER if self._grace_until is None else self._grace_until,
-            0 if self._look_below or self.pending else self._detach_at,
+            0 if self._scan_end or self.pending else self._detach_at,
         )
 
     def advance(self, now_ns: int) -> None:
@@ -157,8 +157,11 @@ class TimedTable(GrantingTable):
 
         On a tie, leases come first, then waits, then grace periods.
         """
-        leases, waits, graces = self._leases, self._waits, self._graces
-        first, kind_due = now_ns + 1, None
+        leases = self._leases
+        waits = self._waits
+        graces = self._graces
+        first = now_ns + 1
+        kind_due: object = None
         for due, what in (
             (leases.first_due(now_ns), leases),
             (waits.first_due(now_ns), waits),
@@ -167,8 +170,9 @@ class TimedTable(GrantingTable):
             (self._detach_at, _FAILOVER_GRACE),
         ):
             if due is not None and due < first:
-                first, kind_due = due, what
-        if kind_due is None and not self._look_below:
+                first = due
+                kind_due = what
+        if kind_due is None and not self._scan_end:
             # Nothing has expired, so don't charge this check to the work budget. Replicas can
             # perform different numbers of these checks, depending on state that isn't saved in
             # snapshots. Charging for them would therefore make the replicas diverge.
@@ -236,11 +240,11 @@ class TimedTable(GrantingTable):
         waiting for one of them. The scan gets an additional quarter of the work budget.
         """
         work_max = self._work + WORK_PER_TURN // 4
-        if not self._look_below:
+        if not self._scan_end:
             self._look_at_all()
-        while self._look_below and self._work < work_max:
+        while self._scan_end and self._work < work_max:
             waiter = self._next_look
-            if waiter.joined < self._look_below and self._expire_for(waiter, now):
+            if waiter.joined < self._scan_end and self._expire_for(waiter, now):
                 self._work += WORK_PER_END
             else:
                 # The regular budget is used up, so this call advances by only one waiter.
@@ -264,19 +268,20 @@ class TimedTable(GrantingTable):
 
     def _look_at_all(self) -> None:
         """Start scanning for waiters that should be detached, removed or granted their keys."""
-        if self._look_below:
+        if self._scan_end:
             self._looks_again = True
         elif self.line.end.after is not self.line.end:
-            self._look_below = self._next_join
+            self._scan_end = self._next_join
             self._next_look = self.line.end.after
 
     def _look_at_some(self, now: int) -> None:
         """Check waiters, oldest first, until one changes state or the work budget runs out."""
         while True:
             waiter = self._next_look
-            if waiter.joined >= self._look_below:
-                again, self._looks_again = self._looks_again, False
-                self._look_below = 0
+            if waiter.joined >= self._scan_end:
+                again = self._looks_again
+                self._looks_again = False
+                self._scan_end = 0
                 self._next_look = self.line.end
                 if again:
                     self._look_at_all()

@@ -32,7 +32,10 @@ class FastTable(LockTable):
             # Any key may still have an expired ticket, or grants are paused.
             super()._execute_runs(runs, now)
             return
-        held, queues, tokens, limits = self.held, self.queues, self._tokens, self._limits
+        held = self.held
+        queues = self.queues
+        tokens = self._tokens
+        limits = self._limits
         # Consecutive acquire requests with the same wait and lease times share one `Lease`.
         lease: Lease | None = None
         lease_operand = b""
@@ -41,17 +44,19 @@ class FastTable(LockTable):
         ended: Any = None
         granted = released = timed = requests = 0
         # The table has room for this many grants. Beyond that, `_acquire` checks exactly.
-        room = limits.held_keys - len(held) - self.shared_tickets
+        grants_max = limits.held_keys - len(held) - self.shared_tickets
         for link, commands in runs:
             if link.broken or link.prefix:
                 commands = self._permitted(link, commands)
-            client, out = link.client, link.out
+            client = link.client
+            out = link.out
             requests += len(commands)
             for op, request_id, operand, key in commands:
                 if op == ACQUIRE:
-                    if granted < room and key not in held and not (queues and key in queues):
+                    if granted < grants_max and key not in held and not (queues and key in queues):
                         if operand != lease_operand:
-                            lease_operand, lease = operand, None
+                            lease_operand = operand
+                            lease = None
                             (lease_ms,) = _unpack_lease_ms(operand)
                             if 0 < lease_ms <= limits.max_lease_ms and lease_ms <= c.LEASE_MS_MAX:
                                 ends_ns = now + lease_ms * MS
@@ -84,14 +89,15 @@ class FastTable(LockTable):
                         if ticket.lease is not ended:
                             if released:
                                 self.hold.add(now - ended.began_ns, released - timed)
-                            ended, timed = ticket.lease, released
+                            ended = ticket.lease
+                            timed = released
                         del held[key], ended.bucket[operand]
                         out += RELEASED, request_id
                         released += 1
                         continue
-                goes_on = self._execute(link, op, request_id, operand, key, now)
-                room = granted + limits.held_keys - len(held) - self.shared_tickets
-                if not goes_on:
+                is_valid = self._execute(link, op, request_id, operand, key, now)
+                grants_max = granted + limits.held_keys - len(held) - self.shared_tickets
+                if not is_valid:
                     break
         self.requests = requests
         if granted:

@@ -84,7 +84,9 @@ class GrantingTable(QueueingTable):
 
     def _grant(self, waiter: Waiter, now: int, is_first: bool = True) -> None:
         """Grant a waiter its keys. If it is a step's first, go on with the waiters behind it."""
-        link, request_id, limit = waiter.link, waiter.request_id, waiter.limit
+        link = waiter.link
+        request_id = waiter.request_id
+        limit = waiter.limit
         assert link is not None
         self._leave(waiter)
         token = self._hold(waiter.client, request_id, waiter.keys, limit, waiter.lease_ms, now)
@@ -155,18 +157,18 @@ class GrantingTable(QueueingTable):
         """Grant a shared key to up to `count` waiters, and leave the rest for a later turn."""
         queue = self.queues.get(key)
         while queue and (waiter := queue.first()) and self._can_be_granted(waiter):
-            if not count or self._further >= FURTHER_GRANTS_PER_TURN:
+            if not count or self._further_grants >= FURTHER_GRANTS_PER_TURN:
                 self.pending[key] = None
                 return
             count -= 1
-            self._further += 1
+            self._further_grants += 1
             self._grant(waiter, now, is_first=False)
 
     def _serve_pending(self, now: int) -> None:
         """Give the pending keys one step each in rotation, until this turn's grants are used up."""
-        while self.pending and self._further < FURTHER_GRANTS_PER_TURN:
+        while self.pending and self._further_grants < FURTHER_GRANTS_PER_TURN:
             key, _ = self.pending.popitem(last=False)
-            before = self._further
+            before = self._further_grants
             self._grant_further(key, GRANTS_PER_STEP, now)
             # The waiters may have left meanwhile. Finding that out counts as one grant.
-            self._further = max(self._further, before + 1)
+            self._further_grants = max(self._further_grants, before + 1)

@@ -154,7 +154,8 @@ class Holders:
 
     def add(self, ticket: Ticket) -> None:
         """Add a ticket whose token is higher than all others."""
-        blocks, limit = self._blocks, ticket.limit
+        blocks = self._blocks
+        limit = ticket.limit
         if blocks and len(blocks[-1]) < _BLOCK_TICKETS:
             blocks[-1].append(ticket)
         else:
@@ -172,7 +173,8 @@ class Holders:
 
     def remove(self, ticket: Ticket) -> None:
         """Remove a ticket."""
-        blocks, limit = self._blocks, ticket.limit
+        blocks = self._blocks
+        limit = ticket.limit
         block, at = self._place(ticket.token)
         del blocks[block][at]
         if not blocks[block]:

@@ -80,8 +80,8 @@ _SORTED_AT_ONCE = 2_000
 _TICKETS_PER_PIECE = 500
 _token = attrgetter("token")
 
-_IS_CONFIGURED, _HAS_RESTART_GRACE = 1, 2
-_LEAVES, _IS_BROKEN, _IS_ITS_CLIENTS = 1, 2, 4
+_IS_CONFIGURED, _IS_PAUSED = 1, 2
+_LEAVES, _IS_BROKEN, _IS_CURRENT = 1, 2, 4
 _HAS_LINK, _LINK_LEAVES, _HAS_WAIT = 1, 2, 4
 _LOOKS_AGAIN, _HOLDS_BACK = 1, 2
 
@@ -105,7 +105,8 @@ def pieces(table: LockTable) -> Iterator[bytes]:
     don't affect the output. Tickets are immutable, so the slow work of sorting and encoding them
     can be spread over the later chunks.
     """
-    tickets, has_limits = table.all_tickets(), table.version >= SHARING_VERSION
+    tickets = table.all_tickets()
+    has_limits = table.version >= SHARING_VERSION
     waiters = bytearray()
     for waiter in table.line:
         _put_waiter(waiters, waiter)
@@ -116,11 +117,11 @@ def pieces(table: LockTable) -> Iterator[bytes]:
     for key in table.pending:
         _put_keys(pending, (key,))
     yield _head(table, len(tickets))
-    ranks = []
+    sorted_parts = []
     for begin in range(0, len(tickets), _SORTED_AT_ONCE):
-        ranks.append(sorted(tickets[begin : begin + _SORTED_AT_ONCE], key=_token))
+        sorted_parts.append(sorted(tickets[begin : begin + _SORTED_AT_ONCE], key=_token))
         yield b""
-    in_order = merge(*ranks, key=_token) if len(ranks) > 1 else chain(*ranks)
+    in_order = merge(*sorted_parts, key=_token) if len(sorted_parts) > 1 else chain(*sorted_parts)
     while piece := _tickets(islice(in_order, _TICKETS_PER_PIECE), has_limits):
         yield piece
     yield b"".join((waiters, pending))
@@ -132,14 +133,14 @@ def _head(table: LockTable, tickets: int) -> bytes:
     image = bytearray(_BYTE.pack(table.version))
     image += _LIMIT_NUMBERS.pack(*(getattr(table._limits, name) for name in _LIMITS))
     image += _HEAD.pack(
-        _IS_CONFIGURED * table._configured + _HAS_RESTART_GRACE * (grace is not None),
+        _IS_CONFIGURED * table._configured + _IS_PAUSED * (grace is not None),
         grace or 0,
         table.term,
         table._leases.floor_ns,
         table._held_until,
         _LOOKS_AGAIN * table._looks_again + _HOLDS_BACK * (table._detach_at != NEVER),
         _number_of(table._next_look),
-        table._look_below,
+        table._scan_end,
         table.next_token - 1,
         table._next_join,
         len(table.connections),
@@ -147,8 +148,8 @@ def _head(table: LockTable, tickets: int) -> bytes:
         table.attached + table.held_back + table.detached,
     )
     for _, link in sorted(table.connections.items()):
-        is_its_clients = table.links.get(link.client) is link
-        flags = _LEAVES * link.leaves + _IS_BROKEN * link.broken + _IS_ITS_CLIENTS * is_its_clients
+        is_current = table.links.get(link.client) is link
+        flags = _LEAVES * link.leaves + _IS_BROKEN * link.broken + _IS_CURRENT * is_current
         image += _CONNECTION.pack(link.number, link.client, flags)
         if table.version >= SHARING_VERSION:
             image += label_and_prefix(link)
@@ -216,14 +217,14 @@ class _Loader:
     def __init__(self, image: bytes) -> None:
         self._image = image
         self._at = 0
-        self._at_what: tuple[str, int | bytes] = ("byte", 0)
+        self._section: tuple[str, int | bytes] = ("byte", 0)
         """Identifies the item being parsed, for use in error messages.
 
         The tuple holds the item's kind, followed by its number or token.
         """
         self._last_token = bytes(8)
         self._token_max = b""
-        self._older: dict[tuple[int, int, bytes], Link] = {}
+        self._closed_links: dict[tuple[int, int, bytes], Link] = {}
         """Closed connections that still have waiters.
 
         The key is (term, connection number, client id).
@@ -232,25 +233,25 @@ class _Loader:
     def load(self, kind: type[_Table]) -> _Table:
         (version,) = self._take(_BYTE)
         if not 1 <= version <= TABLE_VERSION:
-            raise self._wrong(f"version must be 1 to {TABLE_VERSION} (got {version})")
+            raise self._error(f"version must be 1 to {TABLE_VERSION} (got {version})")
         limits = Limits(**dict(zip(_LIMITS, self._take(_LIMIT_NUMBERS), strict=True)))
         (
             flags,
             grace,
             term,
             floor,
-            held_until,
-            looks,
-            next_look,
-            look_below,
+            failover_grace_end,
+            scan_flags,
+            scan_next,
+            scan_end,
             last_token,
             next_join,
             connections,
             tickets,
             waiters,
         ) = self._take(_HEAD)
-        self._check(flags <= _IS_CONFIGURED + _HAS_RESTART_GRACE, "unknown flags")
-        has_grace = bool(flags & _HAS_RESTART_GRACE)
+        self._check(flags <= _IS_CONFIGURED + _IS_PAUSED, "unknown flags")
+        has_grace = bool(flags & _IS_PAUSED)
         self._check(has_grace or not grace, "there is no restart grace, but its end is set")
         self._token_max = last_token.to_bytes(8, "big")
         table = kind(last_token + 1)
@@ -261,53 +262,53 @@ class _Loader:
         table._grace_until = grace if has_grace else None
         table.term = term
         table._leases.floor_ns = floor
-        table._held_until = held_until
-        self._check(looks <= _LOOKS_AGAIN + _HOLDS_BACK, "the waiter scan has unknown flags")
-        self._check(look_below <= next_join, "the waiter scan includes waiters that haven't joined")
+        table._held_until = failover_grace_end
+        self._check(scan_flags <= _LOOKS_AGAIN + _HOLDS_BACK, "the waiter scan has unknown flags")
+        self._check(scan_end <= next_join, "the waiter scan includes waiters that haven't joined")
         self._check(
-            look_below or not (next_look or looks & _LOOKS_AGAIN),
+            scan_end or not (scan_next or scan_flags & _LOOKS_AGAIN),
             "the waiter scan is active but empty",
         )
-        table._look_below = look_below
-        table._looks_again = bool(looks & _LOOKS_AGAIN)
-        table._detach_at = held_until if looks & _HOLDS_BACK else NEVER
+        table._scan_end = scan_end
+        table._looks_again = bool(scan_flags & _LOOKS_AGAIN)
+        table._detach_at = failover_grace_end if scan_flags & _HOLDS_BACK else NEVER
         for _ in range(connections):
             self._connection(table)
         for _ in range(tickets):
             self._ticket(table)
         for _ in range(waiters):
             waiter = self._waiter(table)
-            if waiter.joined == next_look:
+            if waiter.joined == scan_next:
                 table._next_look = waiter
-        self._at_what = ("byte", self._at)
+        self._section = ("byte", self._at)
         if version >= SHARING_VERSION:
             self._pending(table)
         self._check(table._next_join <= next_join, "the next join number is already in use")
         table._next_join = next_join
         self._check(
-            _number_of(table._next_look) == next_look, "the next waiter to scan doesn't exist"
+            _number_of(table._next_look) == scan_next, "the next waiter to scan doesn't exist"
         )
         self._check(self._at == len(self._image), "too many bytes")
         return table
 
     def _connection(self, table: LockTable) -> None:
         number, client, flags = self._take(_CONNECTION)
-        self._at_what = ("connection", number)
+        self._section = ("connection", number)
         self._check(number > next(reversed(table.connections), -1), "out of order")
-        self._check(flags <= _LEAVES + _IS_BROKEN + _IS_ITS_CLIENTS, "unknown flags")
+        self._check(flags <= _LEAVES + _IS_BROKEN + _IS_CURRENT, "unknown flags")
         link = Link(table.term, number, client, leaves=bool(flags & _LEAVES))
         link.broken = bool(flags & _IS_BROKEN)
         if table.version >= SHARING_VERSION:
             link.label = self._text(c.LABEL_BYTES_MAX, "its label is too long")
             link.prefix = self._text(c.KEY_BYTES_MAX, "its prefix is too long")
         table.connections[number] = link
-        if flags & _IS_ITS_CLIENTS:
+        if flags & _IS_CURRENT:
             self._check(client not in table.links, "its client has another connection")
             table.links[client] = link
 
     def _ticket(self, table: LockTable) -> None:
         token, owner, request_id, client, deadline, began = self._take(_TICKET)
-        self._at_what = ("ticket", token)
+        self._section = ("ticket", token)
         keys, limit = self._keys_and_limit(table)
         self._check(self._last_token < token <= self._token_max, "out of order")
         self._last_token = token
@@ -335,7 +336,7 @@ class _Loader:
             grace_end,
             lease_ms,
         ) = self._take(_WAITER)
-        self._at_what = ("waiter", joined)
+        self._section = ("waiter", joined)
         check = self._check
         check(table._next_join <= joined < AFTER_ALL, "out of order")
         table._next_join = joined + 1
@@ -350,7 +351,7 @@ class _Loader:
             check(other.keys != waiter.keys, "occurs twice")
         waiter.lease_ms = lease_ms
         waiter.arrived_ns = arrived
-        table._take_place(waiter)
+        table._enqueue(waiter)
         check(flags <= _HAS_LINK + _LINK_LEAVES + _HAS_WAIT, "unknown flags")
         if flags & _HAS_WAIT:
             table._set_wait(waiter, wait_end)
@@ -359,7 +360,7 @@ class _Loader:
         if flags & _HAS_LINK:
             check(not grace_end, "has a reattach grace, but is not detached")
             leaves = bool(flags & _LINK_LEAVES)
-            table._take_part(waiter, self._link(table, waiter, term, number, leaves))
+            table._mark_attached(waiter, self._link(table, waiter, term, number, leaves))
             if term != table.term:
                 table.attached -= 1
                 table.held_back += 1
@@ -375,11 +376,11 @@ class _Loader:
         else:
             self._check(term < table.term or term == ENDED, "its term is invalid")
             older = (term, number, waiter.client)
-            link = self._older.get(older)
+            link = self._closed_links.get(older)
             if link is None:
-                link = self._older[older] = Link(term, number, waiter.client, leaves=leaves)
+                link = self._closed_links[older] = Link(term, number, waiter.client, leaves=leaves)
         if link is None or link.leaves != leaves or link.client != waiter.client:
-            raise self._wrong("doesn't match its connection")
+            raise self._error("doesn't match its connection")
         return link
 
     def _pending(self, table: LockTable) -> None:
@@ -431,12 +432,12 @@ class _Loader:
         self._check(self._at <= len(self._image), "ends too soon")
         return layout.unpack_from(self._image, at)
 
-    def _check(self, is_so: object, text: str) -> None:
-        if not is_so:
-            raise self._wrong(text)
+    def _check(self, condition: object, text: str) -> None:
+        if not condition:
+            raise self._error(text)
 
-    def _wrong(self, text: str) -> ValueError:
-        what, number = self._at_what
+    def _error(self, text: str) -> ValueError:
+        what, number = self._section
         if isinstance(number, bytes):
             number = int.from_bytes(number, "big")
         return ValueError(f"image of a lock table: {what} {number}: {text}")

@@ -73,7 +73,8 @@ class PythonInbox:
     def turn(self, now_ns: int) -> tuple[Replies, int, bool]:
         """See `Inbox.turn`."""
         table = self._table
-        runs, self._runs = self._runs, []
+        runs = self._runs
+        self._runs = []
         if (self._later or table.waiting_sets or self._has_inspects) and not self._has_refused:
             self._has_inspects = False
             runs = self._take_within_budget(runs)
@@ -93,19 +94,21 @@ class PythonInbox:
         are never deferred, because their replies must be sent now. CONNECT commands are also
         exempt, because deferring one could make the client miss `dropped` frames.
         """
-        room, taken = WORK_MAX, list[Run]()
+        budget = WORK_MAX
+        taken = list[Run]()
         shares = dict[int, int]()
-        unserved, served = dict[int, list[Run]](), dict[int, list[Run]]()
+        unserved = dict[int, list[Run]]()
+        served = dict[int, list[Run]]()
         for link, commands in (*self._later, *runs):
             number = link.number
             if number in self._links and commands != [CONNECT_COMMAND]:
                 share = shares.get(number, SHARE_MAX)
-                if share <= 0 or room <= 0:
+                if share <= 0 or budget <= 0:
                     late = served if number in shares else unserved
                     late.setdefault(number, []).append((link, commands))
                     continue
                 count, cost = fit_to_budget(self._table, link, commands, share)
-                room -= min(cost, SHARE_MAX)
+                budget -= min(cost, SHARE_MAX)
                 shares[number] = share - cost
                 if count < len(commands):
                     served[number] = [(link, commands[count:])]

@@ -25,10 +25,14 @@ def label_of(table: TimedTable, ticket: Ticket) -> bytes:
 
 def inspect(table: TimedTable, request_id: bytes, key: bytes, now: int) -> bytes:
     """Return the reply to an inspect request."""
-    queue, until = table.queues.get(key), table.grants_held_until
+    queue = table.queues.get(key)
+    until = table.grants_held_until
     count, tickets = table.holders_of(key)
     # The pause is rounded up, and lasts until its timer has run, so that 0 means "not paused".
-    paused_ms = 0 if until is None else min(max(-((now - until) // MS), 1), _U32_MAX)
+    paused_ms = 0
+    if until is not None:
+        rounded_up_ms = -((now - until) // MS)
+        paused_ms = min(max(rounded_up_ms, 1), _U32_MAX)
     fields = [_COUNTS.pack(count, queue.attached if queue else 0, paused_ms)]
     for ticket in islice(tickets, c.INSPECT_HOLDERS_MAX):
         label = label_of(table, ticket)

@@ -120,7 +120,7 @@ class LockTable(TimedTable):
 
     def apply(self, now_ns: int, runs: Iterable[Run]) -> None:
         """Process expired deadlines, then execute the commands in `runs` in order."""
-        self._work = self._further = self.requests = 0
+        self._work = self._further_grants = self.requests = 0
         if now_ns >= self.wake_at():
             self.advance(now_ns)
         self._execute_runs(runs, now_ns)
@@ -215,7 +215,7 @@ class LockTable(TimedTable):
             return self._refuse_lease(link, op, request_id, lease_ms)
         held = self._ticket_of_request(keys[0], link.client, request_id)
         if held is not None and held.keys == keys:
-            self._lease_again(held, lease_ms, now)
+            self._restart_lease(held, lease_ms, now)
             link.out += GRANTED, request_id, held.token, NOT_WAITED
             self._results[op, "granted"] += 1
             return True
@@ -253,13 +253,13 @@ class LockTable(TimedTable):
             return
         link.out += RELEASED, request_id
         self._results["release", "released"] += 1
-        if key not in self.queues and self._is_plain(ticket, link):
+        if key not in self.queues and self._suits_fast_path(ticket, link):
             # The release of an uncontended key is exempt from the work budget, which `_end` charges
             # for each key. The budget is part of the rules, so both tables must agree on this.
             self._work -= 1
         self._end_by(link, ticket, now)
 
-    def _is_plain(self, ticket: Ticket, link: Link) -> bool:
+    def _suits_fast_path(self, ticket: Ticket, link: Link) -> bool:
         """Whether a client has this ticket for a single exclusive key, and no lease is overdue."""
         return type(ticket) is Ticket and ticket.client == link.client and not self._is_behind
 

@@ -138,7 +138,8 @@ class Line:
 
     def remove(self, waiter: Waiter) -> None:
         """Remove a waiter."""
-        before, after = waiter.before, waiter.after
+        before = waiter.before
+        after = waiter.after
         before.after = after
         after.before = before
         # Clear the pointers, so that a reference to a removed waiter doesn't keep later waiters in

@@ -23,7 +23,7 @@ from ticketing_server.table.reports import GRACE_TOO_SHORT, REQUEST_FORBIDDEN, E
 
 _EVENTS_MAX = 1024
 _SLOW_EVENTS_MAX = _EVENTS_MAX // 2
-"""A crowd that gives up at once must leave room for the warnings."""
+"""Many waiters may give up at once, and their events must not displace the warnings."""
 WAITERS_PER_REQUEST_ID = 16
 """The maximum number of waiters with the same client id and request id.
 
@@ -110,13 +110,14 @@ class TableState(Tokens):
         self.queue_lengths = QueueLengths()
         self._limits = Limits()
         self._grace_until: int | None = None
+        """When the pause of grants ends, or None if grants aren't paused."""
         self._configured = False
         self._next_join = 1
         self._next_look = self.line.end
         """The next waiter to check while the table is scanning all waiters."""
         self._work = 0
         """The work done in the current call to `apply`, measured in keys processed."""
-        self._further = 0
+        self._further_grants = 0
         """The grants in the current call to `apply` that followed another grant of their key."""
         self.requests = 0
         """The number of commands handled in the current call to `apply`."""

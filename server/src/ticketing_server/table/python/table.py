@@ -43,9 +43,9 @@ class PythonTable(FastTable):
         commands = split_uniform(data)
         return None if commands is None else new_run((link, FRAMES, data, commands, len(commands)))
 
-    def fit_to_budget(self, run: TurnRun, room: int) -> tuple[int, int]:
+    def fit_to_budget(self, run: TurnRun, budget: int) -> tuple[int, int]:
         """See `Table.fit_to_budget`."""
-        return work.fit_to_budget(self, run.link, run.commands, room)
+        return work.fit_to_budget(self, run.link, run.commands, budget)
 
     def apply_batch(
         self,
@@ -85,7 +85,8 @@ class PythonTable(FastTable):
 
     def key(self, key: bytes) -> KeyRecord | None:
         """See `Table.key`."""
-        oldest, queue = self.ticket_of(key), self.queues.get(key)
+        oldest = self.ticket_of(key)
+        queue = self.queues.get(key)
         if oldest is None and queue is None:
             return None
         return KeyRecord(

@@ -36,9 +36,11 @@ class TicketTable(SharingTable):
         # lower token than that, so the search ends at the first exclusive ticket, if not before.
         for holder in self.held.values() if self.held else ():
             if type(holder) is Holders:
-                ticket, first_token = holder.oldest(), holder.first_token
+                ticket = holder.oldest()
+                first_token = holder.first_token
             else:
-                ticket, first_token = holder, holder.token
+                ticket = holder
+                first_token = holder.token
             if oldest is None or ticket.token < oldest.token:
                 oldest = ticket
             if oldest.token <= first_token:
@@ -79,7 +81,10 @@ class TicketTable(SharingTable):
 
     def _replace(self, ticket: Ticket, ends_ns: int, began_ns: int, client: bytes) -> None:
         """Update a ticket's lease, and set which client to notify if the ticket is lost."""
-        token, keys, limit, bucket = ticket.token, ticket.keys, ticket.limit, ticket.lease.bucket
+        token = ticket.token
+        keys = ticket.keys
+        limit = ticket.limit
+        bucket = ticket.lease.bucket
         if ends_ns != ticket.lease.ends_ns:
             del bucket[token]
             bucket = self._leases.bucket(ends_ns)
@@ -92,14 +97,15 @@ class TicketTable(SharingTable):
             for key in keys:
                 self.held[key] = changed
 
-    def _lease_again(self, ticket: Ticket, lease_ms: int, now: int) -> None:
+    def _restart_lease(self, ticket: Ticket, lease_ms: int, now: int) -> None:
         """Begin a ticket's lease again for a resent request, without shortening it."""
         ends_ns = max(self.lease_end(ticket), now + lease_ms * MS)
         self._replace(ticket, ends_ns, now, ticket.client)
 
     def _end(self, ticket: Ticket, reason: str, now: int) -> tuple[bytes, ...]:
         """Remove a ticket, and return its keys. The caller must then hand them on."""
-        lease, keys = ticket.lease, ticket.keys
+        lease = ticket.lease
+        keys = ticket.keys
         lease.bucket.pop(ticket.token, None)
         if ticket.limit > 1:
             self._remove_shared(ticket)

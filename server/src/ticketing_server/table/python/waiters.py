@@ -43,15 +43,16 @@ class QueueingTable(TicketTable):
         else:
             waiter = SharedWaiter(link.client, request_id, keys, self._next_join, limit)
         self._next_join += 1
-        self._take_place(waiter)
+        self._enqueue(waiter)
         self._enter(waiter, link, wait_ms, lease_ms, now)
 
-    def _take_place(self, waiter: Waiter) -> None:
+    def _enqueue(self, waiter: Waiter) -> None:
         """Add a new waiter to the back of the queue for each of its keys.
 
         The waiter is not yet attached to a connection.
         """
-        lengths, count = self.queue_lengths, len(waiter.keys)
+        lengths = self.queue_lengths
+        count = len(waiter.keys)
         self._work += count
         for key in waiter.keys:
             queue = self.queues.get(key)
@@ -73,9 +74,9 @@ class QueueingTable(TicketTable):
         waiter.arrived_ns = now
         if wait_ms != c.WAIT_MS_FOREVER:
             self._set_wait(waiter, now + wait_ms * MS)
-        self._take_part(waiter, link)
+        self._mark_attached(waiter, link)
 
-    def _take_part(self, waiter: Waiter, link: Link) -> None:
+    def _mark_attached(self, waiter: Waiter, link: Link) -> None:
         """Attach a detached waiter to a connection."""
         waiter.link = link
         link.waiters[waiter.joined] = waiter

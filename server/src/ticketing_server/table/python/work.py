@@ -33,15 +33,15 @@ _JOIN_COST = 3
 
 
 def fit_to_budget(
-    table: LockTable, link: Link, commands: Sequence[Command], room: int
+    table: LockTable, link: Link, commands: Sequence[Command], budget: int
 ) -> tuple[int, int]:
     """Return how many commands fit in the remaining work budget, and their total cost.
 
-    `room` is the remaining budget. At least one command is always included, and the last one may
-    take the total over the budget.
+    At least one command is always included, and the last one may take the total over the budget.
     """
     cost = count = 0
-    held, queues = table.held, table.queues
+    held = table.held
+    queues = table.queues
     for op, _, operand, tail in commands:
         if op == ACQUIRE:
             is_used = tail in held or tail in queues
@@ -49,8 +49,8 @@ def fit_to_budget(
         elif op in (RELEASE, RELEASE_KEYS):
             named = tail if op == RELEASE else tail[0]
             cost += 1
-            is_plain = type(held.get(named)) is Ticket and named not in queues
-            if not is_plain and (ticket := table.ticket_of(named)):
+            is_uncontended = type(held.get(named)) is Ticket and named not in queues
+            if not is_uncontended and (ticket := table.ticket_of(named)):
                 cost += sum(_cost_of_next(table, key) for key in ticket.keys)
         elif op == ACQUIRE_SET:
             cost += _JOIN_COST + len(tail)
@@ -63,7 +63,7 @@ def fit_to_budget(
         else:
             cost += WORK_PER_INSPECT if op == INSPECT else 1
         count += 1
-        if cost >= room:
+        if cost >= budget:
             break
     return count, cost
 
