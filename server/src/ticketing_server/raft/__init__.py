@@ -21,21 +21,36 @@ be lost, duplicated, delayed or reordered, and nodes may stop at any time.
   Committed entries are in the logs of all later leaders.
 - All nodes hand out the same committed entries. After each start, a node hands out these entries in
   order, and each entry only once.
-- A leader hands out committed entries only if a majority has acknowledged a heartbeat round that
-  the leader *sent* less than 350 ms ago. Followers reject vote requests for 400 ms after they have
-  started or heard from a leader, so no other leader can have been elected yet. During a leadership
-  transfer, followers vote immediately. The old leader therefore stops handing out entries when it
-  asks the target node to start the election.
+- A leader hands out committed entries only while it has the *leader lease*, during which no other
+  node can be elected. The next section describes it.
 - The timestamps of entries never decrease. Cluster time stands still while there is no leader.
 - A configuration changes by one member at a time. Each change is committed before the next one
   begins.
 
 The cluster makes progress while a majority of the voters can reach each other with a round trip
-below 300 ms, and their disks sync within a few seconds.
+below 300 ms, and their disks sync within a few seconds. If the followers' links are slow too, their
+timeout extension raises that limit, to at most 700 ms.
 
 A node that has lost synced data, for example because its disk was set back to an older copy, can
 break these guarantees. The core recognises such a node only while the leader to which the node
 acknowledged the lost entries is still leading.
+
+The leader lease
+================
+
+The leader lease lasts 350 ms from when the leader *sent* a heartbeat round that a majority then
+acknowledged. A follower neither votes nor campaigns for 400 ms after it has heard from a leader.
+
+Those figures hold on fast links. If a follower's round trip to a majority exceeds 250 ms, that
+round trip, up to 400 ms, is its *timeout extension* (`extra_ms`), which is added to both. A node
+forgets its promises when it stops, so it refuses votes for 800 ms after a start, or for 400 ms if
+it has no log.
+
+Clocks needn't show the same time, but a follower's clock may run at most 14 % faster than the
+leader's (400/350), or 6.7 % with the longest extension (800/750).
+
+During a leadership transfer, followers vote immediately. The old leader therefore gives up the
+leader lease when it asks the target node to campaign.
 
 What the driver must do
 =======================
@@ -77,7 +92,7 @@ What the driver must do
 - **Shutdown**: On SIGTERM, the driver sets `is_leaving`. If the node is the leader, the driver also
   calls `transfer`.
 - **Full disk**: The driver calls `disk_full` when the disk becomes full, and again when there is
-  room.
+  free space.
 - **Errors**: If the core raises an unexpected exception, a guarantee may have been broken. The
   process must then exit and keep its files.
 """

@@ -40,7 +40,7 @@ class Candidate:
         self._pre_votes: set[int] = {node.node_id}
         self._takes_pre_votes = is_pre
         self._votes: set[int] | None = None
-        """The nodes that voted for this node in its current term, if it stands in that term."""
+        """The nodes that voted for this node in its current term, if it campaigns in it."""
         self._own_vote_save = node.saves.given + 1
         """The sequence number of the disk write that records the candidate's vote for itself.
 
@@ -93,7 +93,7 @@ class Candidate:
         self._pre_votes.add(message.sender)
         return CANDIDATE if len(self._pre_votes) >= node.configuration.majority else None
 
-    def yield_to(self, rival: int) -> None:
+    def withdraw_for(self, rival: int) -> None:
         """Withdraw from the pre-vote if it would split the vote with a node that got this one's."""
         node = self._node
         if self._is_pre and rival < node.node_id and node.timer.withdraw(node.now_ns, node.term):
@@ -102,7 +102,7 @@ class Candidate:
     def tick(self) -> str | None:
         """Retry if the election timed out without a majority. Return the new role, if any."""
         node = self._node
-        if node.is_alone or not node.is_election_due():
+        if node.is_alone or not node.poll_election_timer():
             return None
         node.timer.attempts += 1
         return PRE_CANDIDATE

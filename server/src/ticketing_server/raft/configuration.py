@@ -139,14 +139,16 @@ class History:
 
     def was_member(self, node: int) -> bool:
         """Return whether a node is a voter in any of the stored configurations."""
-        return any(node in held.voters for _, held in self._steps)
+        return any(node in configuration.voters for _, configuration in self._steps)
 
     def at(self, index: int) -> Configuration:
         """Return the configuration in effect after entry `index`.
 
         `index` must not precede the oldest stored configuration.
         """
-        return next(held for begun, held in reversed(self._steps) if begun <= index)
+        return next(
+            configuration for begun, configuration in reversed(self._steps) if begun <= index
+        )
 
     def push(self, index: int, configuration: Configuration) -> None:
         """Add the configuration that the entry at `index` introduces."""
@@ -161,8 +163,8 @@ class History:
 
     def compact(self, index: int) -> None:
         """Drop the configurations that were superseded at or before entry `index`."""
-        held = self.at(index)
-        self._steps = [(index, held), *(step for step in self._steps if step[0] > index)]
+        configuration = self.at(index)
+        self._steps = [(index, configuration), *(step for step in self._steps if step[0] > index)]
         self._settle()
 
 

@@ -106,7 +106,7 @@ class Raft(NodeState):
 
     def step(self, message: Message, now_ns: int) -> None:
         """Handle a message from an authenticated peer in the same cluster."""
-        self._see(now_ns)
+        self._observe_time(now_ns)
         if message.to != self.node_id or self.is_reverted:
             return
         if self._shows_reversion(message):
@@ -147,13 +147,13 @@ class Raft(NodeState):
 
     def tick(self, now_ns: int) -> None:
         """Handle the timers that have expired. Must be called no later than `wake_ns()`."""
-        self._see(now_ns)
+        self._observe_time(now_ns)
         if (role := self._state.tick()) is not None:
             self._change(role)
 
     def synced(self, number: int, now_ns: int) -> None:
         """Record that all writes up to sequence number `number` are on disk."""
-        self._see(now_ns)
+        self._observe_time(now_ns)
         self.timer.sync_ns = self.saves.waited_ns(self.now_ns)
         self.saves.synced(number)
         state = self._state
@@ -195,7 +195,7 @@ class Raft(NodeState):
         While the disk is full, this node neither accepts nor acknowledges entries. It can be the
         leader only if it is the sole node in the cluster.
         """
-        self._see(now_ns)
+        self._observe_time(now_ns)
         self.is_full = is_full
         if is_full and self.role != FOLLOWER and not self.is_alone:
             self._follow(self.term, None)
@@ -211,7 +211,7 @@ class Raft(NodeState):
 
     def found(self, entry: Entry, now_ns: int) -> bool:
         """Append a new cluster's first log entry. Return False if this node already has state."""
-        self._see(now_ns)
+        self._observe_time(now_ns)
         if not self.is_empty:
             return False
         self.term = entry.term
@@ -221,7 +221,7 @@ class Raft(NodeState):
 
     def found_with(self, snapshot: Snapshot, now_ns: int) -> bool:
         """Like `found`, but begin with a snapshot in place of the first entry."""
-        self._see(now_ns)
+        self._observe_time(now_ns)
         if not self.is_empty:
             return False
         self.term = snapshot.term
@@ -231,14 +231,14 @@ class Raft(NodeState):
 
     def take(self, now_ns: int) -> Effects:
         """Return the effects that have accumulated since the last `take`."""
-        self._see(now_ns)
+        self._observe_time(now_ns)
         may_apply = self.role != LEADER or self.is_confirmed
         effects = self.take_effects(self.commit if may_apply else self.applied)
         effects.elected = self._was_elected
         self._was_elected = False
         return effects
 
-    def _see(self, now_ns: int) -> None:
+    def _observe_time(self, now_ns: int) -> None:
         if now_ns > self.now_ns:
             if now_ns - self.now_ns >= self.timing.stall_ns:
                 self.timer.stalled()
@@ -253,7 +253,7 @@ class Raft(NodeState):
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether this node knows that it is the only leader, and can therefore apply entries."""
+        """Whether this node has the leader lease, and can therefore apply entries."""
         return isinstance(self._state, Leader) and self._state.is_confirmed(self.now_ns)
 
     @property
@@ -394,8 +394,8 @@ class Raft(NodeState):
             granted = message.term > self.term and is_recent and not self.is_saving_vote
             if granted:
                 if isinstance(self._state, Candidate):
-                    self._state.yield_to(message.sender)
-                self.timer.make_way(self.now_ns, self.term)
+                    self._state.withdraw_for(message.sender)
+                self.timer.defer_campaign(self.now_ns, self.term)
             self.send(self._vote_reply(message, granted=granted))
         else:
             if message.term > self.term:

@@ -25,7 +25,7 @@ class ElectionTimer:
         self.sync_ns = 0
         """How long this node's last disk write took."""
         self.extra_ns = 0
-        """How much longer this node waits for a leader, because its links are slow."""
+        """The timeout extension: how much longer this node waits for a leader on slow links."""
         self._made_way_term = -1
         self._withdrew_term = -1
         self._timing = timing
@@ -53,7 +53,7 @@ class ElectionTimer:
         """Move the deadline back, because the replies have to wait for the voters' disks."""
         self.deadline_ns = max(self.deadline_ns, now_ns) + delay_ns
 
-    def make_way(self, now_ns: int, term: int) -> None:
+    def defer_campaign(self, now_ns: int, term: int) -> None:
         """Leave a node that got this one's pre-vote the time to sync before it asks for the vote.
 
         This happens only once in each of this node's terms, so that a node that can't win delays
@@ -61,14 +61,14 @@ class ElectionTimer:
         """
         if term != self._made_way_term:
             self._made_way_term = term
-            patience_ns = min(2 * self.sync_ns, self._timing.patience_max_ns)
-            self.deadline_ns = max(self.deadline_ns, now_ns + patience_ns)
+            sync_grace_ns = min(2 * self.sync_ns, self._timing.patience_max_ns)
+            self.deadline_ns = max(self.deadline_ns, now_ns + sync_grace_ns)
 
     def withdraw(self, now_ns: int, term: int) -> bool:
         """Restart the timer and return True, if a pre-candidate should leave a rival its turn.
 
         Between regions, the nodes' timeouts often differ by less than a message takes. Like
-        `make_way`, this happens only once in each term.
+        `defer_campaign`, this happens only once in each term.
         """
         if term == self._withdrew_term:
             return False

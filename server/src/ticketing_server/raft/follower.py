@@ -49,7 +49,7 @@ class Follower:
             return None if node.is_full else CANDIDATE
         if node.now_ns < node.timer.deadline_ns:
             return None
-        return PRE_CANDIDATE if node.is_election_due() else None
+        return PRE_CANDIDATE if node.poll_election_timer() else None
 
     def unreachable(self, peer: int) -> None:
         """Bring the next election forward if the connection to the leader was lost."""
@@ -69,7 +69,8 @@ class Follower:
         self._hear(message.sender)
         node = self._node
         node.commit_to(message.commit)
-        # After a restart, only a log on its disk tells a node that it may have promised an extra.
+        # After a restart, only a log on its disk tells a node that it may have promised a
+        # timeout extension.
         extra_ns = node.timer.extra_ns if node.stable_index else 0
         if extra_ns:
             until_ns = node.now_ns + node.timing.refusal_ns + extra_ns

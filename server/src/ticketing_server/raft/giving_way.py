@@ -2,7 +2,7 @@
 
 Its heartbeats may arrive while its entries don't, as with a wrong MTU. Each follower therefore says
 in its heartbeat replies which entries it has received, whether or not they are on its disk. Or the
-replies may come too late to confirm the leader, because it is far from the other nodes.
+replies may come too late to renew the leader lease, because the leader is far from the others.
 """
 
 from __future__ import annotations
@@ -36,37 +36,38 @@ class Delivery:
 
 
 class Setbacks:
-    """Remembers for a while that this node has given way, so that others are elected first."""
+    """Delays the campaigns of a node that couldn't serve as the leader, so that another wins."""
 
     def __init__(self, timing: Timing) -> None:
-        """Start as a node that has never given way."""
+        """Start as a node that has never stepped down."""
         self.last_ns: int | None = None
-        """When this node last gave way."""
+        """When this node last stepped down because it couldn't serve."""
         self.cause = ""
         """Why it did: `UNDELIVERED` or `LATE`."""
         self._timing = timing
         self._stay_out_ns = 0
 
     def add(self, cause: str, now_ns: int) -> None:
-        """Record that this node gives way. It stays out of elections for longer each time."""
+        """Record that this node steps down. Its campaign back-off doubles each time."""
         timing = self._timing
         doubled_ns = min(2 * self.stay_out_ns(now_ns), timing.stay_out_max_ns)
         self._stay_out_ns = max(timing.stay_out_ns, doubled_ns)
-        self.last_ns, self.cause = now_ns, cause
+        self.last_ns = now_ns
+        self.cause = cause
 
     def stay_out_ns(self, now_ns: int) -> int:
-        """Return how long the cluster must lack a leader before this node stands for election.
+        """Return how long the cluster must lack a leader before this node campaigns.
 
-        The node can't stay out for good, because it may be the only one with all entries.
+        The node can't abstain for good, because it may be the only one with all entries.
         """
         if self.last_ns is None or now_ns - self.last_ns >= self._timing.setback_ns:
             return 0
         return self._stay_out_ns
 
-    def stays_out(self, heard_ns: int | None, now_ns: int) -> bool:
+    def is_backing_off(self, heard_ns: int | None, now_ns: int) -> bool:
         """Return whether to leave the election to others. `heard_ns` is the last leader's sign."""
         return now_ns - max(heard_ns or 0, self.last_ns or 0) < self.stay_out_ns(now_ns)
 
-    def was_in_vain(self, heard_ns: int | None, now_ns: int) -> bool:
-        """Return whether this node has recently given way, and no other node took over."""
+    def had_no_successor(self, heard_ns: int | None, now_ns: int) -> bool:
+        """Return whether this node has recently stepped down, and no other node took over."""
         return bool(self.stay_out_ns(now_ns)) and (heard_ns or 0) <= (self.last_ns or 0)

@@ -44,7 +44,11 @@ class Transfer(NamedTuple):
 
 
 class Leader:
-    """The leader role. A new instance is created for each term."""
+    """The leader role. A new instance is created for each term.
+
+    Invariants: the leader lease counts from when a round was sent, and ends before the majority
+    that acknowledged the round may vote. After `TimeoutNow`, it never resumes in this term.
+    """
 
     name = LEADER
 
@@ -65,7 +69,7 @@ class Leader:
         self._noop_index = 0
         self._why_give_way = ""
         self._timely_ns = node.now_ns
-        """When a majority last acknowledged a heartbeat in time."""
+        """When a heartbeat reply last found the leader lease running."""
         self._commit_times_ns: deque[int] = deque(maxlen=_COMMITS_TIMED)
         """How long a majority took to sync each of the latest groups of entries."""
         self._uncommitted_bytes = sum(entry.size for entry in log.slice(node.commit + 1))
@@ -140,14 +144,14 @@ class Leader:
         ]
         return bool(cut_off) and len(reached) < node.configuration.majority
 
-    def _give_way(self, cause: str) -> None:
+    def _request_step_down(self, cause: str) -> None:
         """Step down at the next `tick`, unless another leader would probably do no better."""
         node = self._node
         others = node.history.voters - {node.node_id}
         untried = sum(not self.peers[voter].has_given_way for voter in others)
         # If more nodes have failed than the cluster can spare, probably every link is broken.
         is_hopeless = untried < node.configuration.majority
-        is_hopeless = is_hopeless or node.setbacks.was_in_vain(node.heard_ns, node.now_ns)
+        is_hopeless = is_hopeless or node.setbacks.had_no_successor(node.heard_ns, node.now_ns)
         if not is_hopeless or node.now_ns - self._elected_ns >= node.timing.tenure_ns:
             self._why_give_way = cause
 
@@ -161,7 +165,7 @@ class Leader:
     def unreachable(self, peer: int) -> None:
         """Probe a peer again, because the connection was lost or a snapshot didn't arrive."""
         if peer in self.peers:
-            self.peers[peer].lost()
+            self.peers[peer].become_probe()
 
     def reconnected(self, to: int) -> None:
         """Make a returning peer answer a heartbeat before it gets a snapshot.
@@ -185,7 +189,7 @@ class Leader:
             node.send(Heartbeat(node.node_id, to, node.term, commit, number))
 
     def is_confirmed(self, now_ns: int) -> bool:
-        """Return whether this node can be sure that it is the only leader.
+        """Return whether this node has the leader lease, and so is the only leader.
 
         It may apply log entries only while this is true.
         """
@@ -200,9 +204,10 @@ class Leader:
         return age_ns < self._node.timing.confirmed_for_ns or self.has_promises(now_ns)
 
     def has_promises(self, now_ns: int) -> bool:
-        """Return whether a majority's heartbeat replies, with their extras, still confirm it.
+        """Return whether a majority's heartbeat replies, with their extensions, still count.
 
-        Only today's voters count, because two changes of members can be quicker than an extra.
+        Only current voters count, because two membership changes could replace the majority that
+        promised before its timeout extensions end.
         """
         node = self._node
         promised = sum(
@@ -217,7 +222,8 @@ class Leader:
         received = None if message.received is None else max(message.received, peer.match)
         if message.is_receiving:
             # However slow the link is, another leader or another attempt would only start again.
-            received, peer.snapshot_ns = None, node.now_ns
+            received = None
+            peer.snapshot_ns = node.now_ns
         peer.delivery.reported(received, node.now_ns)
         peer.has_given_way = message.has_given_way
         if (sent_ns := self.rounds.sent_ns(message.round)) is not None:
@@ -227,16 +233,16 @@ class Leader:
         if self._is_timely(node.now_ns):
             self._timely_ns = node.now_ns
         if node.now_ns - self._timely_ns >= node.timing.late_for_ns:
-            self._give_way(LATE)
+            self._request_step_down(LATE)
         elif peer.delivery.missing_ns and self._is_undelivered():
-            self._give_way(UNDELIVERED)
+            self._request_step_down(UNDELIVERED)
         if (
             peer.state == SNAPSHOT
             and node.now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns
         ):
             # The peer is alive but hasn't acknowledged the snapshot, perhaps because its disk was
             # full. Probe it again, so that the snapshot is resent if necessary.
-            peer.lost()
+            peer.become_probe()
         if peer.state == SNAPSHOT and peer.snapshot is not None:
             # The peer's acknowledgement of the snapshot may have been lost. Send an empty `Append`,
             # so that the reply shows whether the peer has the snapshot.
@@ -313,8 +319,8 @@ class Leader:
         log, windows = self._node.log, self._node.windows
         peer = self.peers[to]
         while even_empty or peer.next != log.last_index + 1:
-            is_open = peer.is_open(windows)
-            if not (is_open or (even_empty and peer.state == REPLICATE)):
+            can_send = peer.can_send(windows)
+            if not (can_send or (even_empty and peer.state == REPLICATE)):
                 return
             previous = peer.next - 1
             previous_term = log.term(previous)
@@ -322,7 +328,7 @@ class Leader:
                 self._send_snapshot(to, peer)
                 return
             entries: tuple[Entry, ...] = ()
-            if is_open:
+            if can_send:
                 entries = log.slice(peer.next, limit_bytes=windows.append_bytes)
             if not entries and not even_empty:
                 return
@@ -351,7 +357,7 @@ class Leader:
         node = self._node
         if node.snapshot is None:
             raise AssertionError(f"entry {peer.next} is compacted, and there is no snapshot")
-        peer.awaits_snapshot(node.snapshot, node.now_ns)
+        peer.become_snapshot(node.snapshot, node.now_ns)
         node.send(InstallSnapshot(node.node_id, to, node.term, node.snapshot, self.rounds.last))
 
     def _on_append_reply(self, message: AppendReply) -> None:
@@ -364,12 +370,12 @@ class Leader:
         if message.index > log.last_index:
             return
         if message.accepted:
-            is_news = peer.accepted(message.index, log.base_index)
-            if is_news:
+            has_advanced = peer.accepted(message.index, log.base_index)
+            if has_advanced:
                 peer.match_round = self.rounds.last
                 if message.index > self._node.commit:
                     self.advance_commit()
-                self._hand_over()
+                self._try_send_timeout_now()
         else:
             next_index = log.last_at_most(message.hint_index, message.hint_term) + 1
             if not peer.refused(message.index, next_index):
@@ -418,13 +424,13 @@ class Leader:
         if target not in {voter for *_, voter in fit}:
             return None
         # The target must sync the remaining entries, which takes a while if all disks are slow.
-        patience_ns = min(2 * min(self._commit_times_ns, default=0), node.timing.patience_max_ns)
-        until_ns = node.now_ns + node.timing.transfer_ns + patience_ns
+        sync_grace_ns = min(2 * min(self._commit_times_ns, default=0), node.timing.patience_max_ns)
+        until_ns = node.now_ns + node.timing.transfer_ns + sync_grace_ns
         self.transfer_target = Transfer(target, until_ns, False)
-        self._hand_over()
+        self._try_send_timeout_now()
         return target
 
-    def _hand_over(self) -> None:
+    def _try_send_timeout_now(self) -> None:
         transfer = self.transfer_target
         if transfer is None or transfer.is_sent or transfer.target not in self.peers:
             return

@@ -16,7 +16,10 @@ _term = attrgetter("term")
 
 
 class Log:
-    """A contiguous range of log entries, from `base_index` + 1 to `last_index`."""
+    """A contiguous range of log entries, from `base_index` + 1 to `last_index`.
+
+    Invariants: indexes have no gaps, and terms never decrease, from the base onwards.
+    """
 
     def __init__(
         self,
@@ -49,8 +52,8 @@ class Log:
             return self.last_term
         if index == self.base_index:
             return self.base_term
-        place = index - self.base_index - 1
-        return self._entries[place].term if 0 <= place < len(self._entries) else None
+        position = index - self.base_index - 1
+        return self._entries[position].term if 0 <= position < len(self._entries) else None
 
     def stamp(self, index: int) -> int:
         """Return an entry's cluster time.
@@ -94,7 +97,9 @@ class Log:
                     f"{self.last_index} of term {self.last_term}"
                 )
             self._entries.append(entry)
-            self.last_index, self.last_term, self.last_stamp = entry.index, entry.term, entry.stamp
+            self.last_index = entry.index
+            self.last_term = entry.term
+            self.last_stamp = entry.stamp
 
     def truncate(self, index: int) -> None:
         """Remove all entries from `index` onwards."""
@@ -117,7 +122,9 @@ class Log:
             raise ValueError(f"can't compact to {index}, the last entry is {self.last_index}")
         stamp = self.stamp(index)
         del self._entries[: index - self.base_index]
-        self.base_index, self.base_term, self._base_stamp = index, term, stamp
+        self.base_index = index
+        self.base_term = term
+        self._base_stamp = stamp
 
     def is_as_recent(self, last_index: int, last_term: int) -> bool:
         """Return whether another log is at least as up to date as this one.
@@ -145,5 +152,5 @@ class Log:
         """
         if index <= self.base_index:
             return index
-        place = bisect_right(self._entries, term, key=_term)
-        return min(index, self.base_index + place)
+        position = bisect_right(self._entries, term, key=_term)
+        return min(index, self.base_index + position)

@@ -136,7 +136,7 @@ class HeartbeatReply:
     is_receiving: bool = False
     """Whether part of an `Append` or a snapshot has arrived since the sender's last reply."""
     extra_ms: int = 0
-    """How much longer than usual the sender promises to neither vote nor stand."""
+    """The timeout extension: how much longer than usual the sender won't vote or campaign."""
 
 
 @dataclass(frozen=True, slots=True)

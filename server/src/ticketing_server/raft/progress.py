@@ -25,6 +25,9 @@ class Progress:
     """The leader's record of how much of its log a peer has replicated.
 
     The peer may be a voter or a learner. The record is valid for one term.
+
+    Invariants: `match` < `next` <= the leader's last index + 1. `match` decreases only when the
+    peer is found to be reverted. Appends count as in flight only in `REPLICATE`.
     """
 
     def __init__(self, next_index: int, now_ns: int, slot: int | None = None) -> None:
@@ -40,6 +43,7 @@ class Progress:
         self.is_reverted = False
         """Whether the peer has lost entries that it had acknowledged. If so, it doesn't count."""
         self.next = next_index
+        """The index of the next entry to send."""
         self.slot = slot
         self.round = 0
         """The highest heartbeat round that the peer has acknowledged."""
@@ -49,8 +53,9 @@ class Progress:
         Until the first reply arrives, this is the time at which this object was created.
         """
         self.answered = False
+        """Whether the peer has replied in this term, and isn't reverted."""
         self.confirms_until_ns = 0
-        """Until when the peer's heartbeat replies, with their extras, confirm the leader."""
+        """Until when the peer supports the leader lease, including its timeout extension."""
         self.paused = False
         """Whether the leader must wait for a reply before sending another probe."""
         self.paused_round = 0
@@ -63,6 +68,7 @@ class Progress:
         self.has_given_way = False
         """Whether the peer has recently stepped down because it couldn't serve."""
         self._inflight: deque[tuple[int, int]] = deque()
+        """The last index and the size of each `Append` in flight, oldest first."""
         self._inflight_bytes = 0
 
     @property
@@ -70,7 +76,7 @@ class Progress:
         """The number of unacknowledged `Append` messages, excluding probes."""
         return len(self._inflight)
 
-    def is_open(self, windows: Windows) -> bool:
+    def can_send(self, windows: Windows) -> bool:
         """Return whether entries may be sent now."""
         if self.state == PROBE:
             return not self.paused and not self.is_reverted
@@ -109,15 +115,15 @@ class Progress:
 
     def accepted(self, index: int, base_index: int) -> bool:
         """Record that the peer has all entries up to `index`. Return whether `match` advanced."""
-        is_news = index > self.match
+        has_advanced = index > self.match
         self.match = max(self.match, index)
         self.next = max(self.next, self.match + 1)
         while self._inflight and self._inflight[0][0] <= index:
             self._inflight_bytes -= self._inflight.popleft()[1]
         wanted = base_index if self.snapshot is None else min(base_index, self.snapshot.index)
         if self.state == PROBE or (self.state == SNAPSHOT and self.match >= wanted):
-            self._turn(REPLICATE, self.match + 1)
-        return is_news
+            self._reset_to(REPLICATE, self.match + 1)
+        return has_advanced
 
     def has_forgotten(self, index: int, round_: int) -> bool:
         """Return whether rejecting an `Append` proves that the peer has lost acknowledged entries.
@@ -132,7 +138,7 @@ class Progress:
         self.is_reverted = True
         self.answered = False
         self.match = 0
-        self._turn(PROBE, 1)
+        self._reset_to(PROBE, 1)
 
     def refused(self, index: int, next_index: int) -> bool:
         """Handle a rejected `Append`. Return False if the rejection is stale.
@@ -142,25 +148,25 @@ class Progress:
         if self.state == PROBE:
             if index != self.next - 1 or index <= self.match:
                 return False
-            self._turn(PROBE, max(self.match + 1, min(index, next_index)))
+            self._reset_to(PROBE, max(self.match + 1, min(index, next_index)))
             return True
         if self.state == REPLICATE and index > self.match:
-            self._turn(PROBE, self.match + 1)
+            self._reset_to(PROBE, self.match + 1)
             return True
         return False
 
-    def lost(self) -> None:
+    def become_probe(self) -> None:
         """Probe the peer again, because messages to it may have been lost."""
-        self._turn(PROBE, self.match + 1)
+        self._reset_to(PROBE, self.match + 1)
 
-    def awaits_snapshot(self, snapshot: Snapshot, now_ns: int) -> None:
+    def become_snapshot(self, snapshot: Snapshot, now_ns: int) -> None:
         """Record that a snapshot is being sent. Until the peer has it, no entries are sent."""
         self.snapshot = snapshot
         self.snapshot_ns = now_ns
         self.delivery.sent = snapshot.index
-        self._turn(SNAPSHOT, self.next)
+        self._reset_to(SNAPSHOT, self.next)
 
-    def _turn(self, state: str, next_index: int) -> None:
+    def _reset_to(self, state: str, next_index: int) -> None:
         self.state = state
         self.next = next_index
         self.paused = False

@@ -1,4 +1,4 @@
-"""Tracks heartbeat rounds, which confirm that a majority still follows the leader.
+"""Tracks heartbeat rounds, which renew the leader lease.
 
 An acknowledged round only proves that the leader had a majority when it *sent* the heartbeats. The
 acknowledgements may be out of date by the time they are read, for example if the leader was
@@ -37,7 +37,8 @@ class Rounds:
 
     def sent_ns(self, number: int) -> int | None:
         """Return when a round was sent, or None if it is too old or has never begun."""
-        return self._sent_ns[age] if 0 <= (age := self.last - number) < len(self._sent_ns) else None
+        age = self.last - number
+        return self._sent_ns[age] if 0 <= age < len(self._sent_ns) else None
 
     def confirm(self, number: int) -> None:
         """Record that a majority has acknowledged a heartbeat round.
@@ -45,4 +46,5 @@ class Rounds:
         Stale acknowledgements are ignored.
         """
         if number > self.confirmed and (sent_ns := self.sent_ns(number)) is not None:
-            self.confirmed, self.confirmed_sent_ns = number, sent_ns
+            self.confirmed = number
+            self.confirmed_sent_ns = sent_ns

@@ -34,15 +34,15 @@ CANDIDATE = "candidate"
 LEADER = "leader"
 
 
-def changed(held: Configuration, entry: Entry) -> Configuration:
-    """Return the result of applying `entry` to the configuration `held`."""
+def changed(current: Configuration, entry: Entry) -> Configuration:
+    """Return the result of applying `entry` to the configuration `current`."""
     if entry.kind == FOUND:
         return decode_founding(entry.payload)
     if entry.kind == REMOVE:
-        return held.without(*decode_member(entry.payload))
+        return current.without(*decode_member(entry.payload))
     if entry.kind == ADD:
-        return held.with_member(*decode_member(entry.payload))
-    return held
+        return current.with_member(*decode_member(entry.payload))
+    return current
 
 
 class Restored(NamedTuple):
@@ -80,6 +80,9 @@ class NodeState:
     """A node's Raft state, and the methods that the roles use to update it.
 
     The roles are defined in `follower`, `candidate` and `leader`. Drivers use only `core.Raft`.
+
+    Invariants: `log.base_index` <= `applied` <= `commit` <= `log.last_index`. While the node runs,
+    `commit` never decreases, and no entry up to it is truncated. It may exceed `stable_index`.
     """
 
     def __init__(
@@ -129,9 +132,9 @@ class NodeState:
         self.now_ns = now_ns
         self.timer = ElectionTimer(timing, entropy, now_ns)
         self.promised_until_ns = now_ns + timing.refusal_ns
-        """Until this time, a leader may rely on this node to neither vote nor stand.
+        """Until this time, a leader may rely on this node to neither vote nor campaign.
 
-        A node with a log may have promised the longest extra just before it stopped.
+        A node with a log may have promised the longest timeout extension just before it stopped.
         """
         if self.log.last_index:
             self.promised_until_ns += timing.extra_max_ns
@@ -176,7 +179,7 @@ class NodeState:
 
     @property
     def may_campaign(self) -> bool:
-        """Whether this node may stand for election.
+        """Whether this node may campaign.
 
         It must be a voter, have free disk space, and not be shutting down.
         """
@@ -187,12 +190,12 @@ class NodeState:
         """Whether the current term or vote is still on its way to the disk."""
         return self.saves.done < self._hard_save
 
-    def is_election_due(self) -> bool:
+    def poll_election_timer(self) -> bool:
         """Return whether this node must start an election now, because there is no leader."""
         if not self.is_voter:
             return False
         may_campaign = self.may_campaign and not self.sync_hangs() and not self.is_saving_vote
-        if self.setbacks.stays_out(self.heard_ns, self.now_ns):
+        if self.setbacks.is_backing_off(self.heard_ns, self.now_ns):
             may_campaign = False
         if self.now_ns < self.promised_until_ns:
             may_campaign = False

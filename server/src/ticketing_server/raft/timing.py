@@ -11,12 +11,14 @@ MS = 1_000_000
 class Timing:
     """Raft timing parameters, in nanoseconds.
 
-    They must satisfy `confirmed_for_ns` < `refusal_ns` <= `election_min_ns`. Otherwise, a leader
-    could still answer clients after another node has been elected.
+    They must satisfy `confirmed_for_ns` < `refusal_ns` <= `election_min_ns`.
+    Otherwise, a leader could still answer clients after another node has been elected.
     """
 
     heartbeat_ns: int = 50 * MS
+    """The interval between heartbeat rounds."""
     election_min_ns: int = 400 * MS
+    """The shortest election timeout."""
     election_span_ns: int = 400 * MS
     """The maximum random jitter added to `election_min_ns` to give the election timeout."""
     gone_span_ns: int = 100 * MS
@@ -31,20 +33,20 @@ class Timing:
     retry_span_ns: int = 100 * MS
     """The maximum random jitter added to `retry_min_ns`. Both double with each attempt."""
     refusal_ns: int = 400 * MS
-    """How long a node rejects vote requests after starting up or hearing from a leader."""
+    """How long a node rejects vote requests after hearing from a leader, on fast links."""
     confirmed_for_ns: int = 350 * MS
-    """How long a leader may keep applying entries without reconfirming its leadership.
+    """The length of the leader lease on fast links.
 
-    Leadership is confirmed when a majority acknowledges a heartbeat. The period starts when that
-    heartbeat was *sent*.
+    It starts when a heartbeat that a majority then acknowledges was *sent*.
     """
     slow_links_ns: int = 250 * MS
-    """A node has an *extra* while its round trip to a majority takes longer than this.
+    """A node has a *timeout extension* while its round trip to a majority takes longer than this.
 
-    The extra is that round trip, up to `extra_max_ns`. A follower promises to refuse votes for that
-    much longer, and its leader then counts the acknowledgement for that much longer.
+    The extension is that round trip, up to `extra_max_ns`. A follower promises to refuse votes for
+    that much longer, and its acknowledgement supports the leader lease for that much longer.
     """
     extra_max_ns: int = 400 * MS
+    """The longest timeout extension. A node that starts with a log assumes it has promised this."""
     step_down_ns: int = 800 * MS
     """How long a leader can go without acknowledgement from a majority before stepping down.
 
@@ -61,7 +63,7 @@ class Timing:
     sync_dead_ns: int = 15_000 * MS
     """The time after which a leader gives up on its disk, however slow the other disks are."""
     patience_max_ns: int = 4_000 * MS
-    """The longest extra time that an election or a leadership transfer allows for slow disks."""
+    """The longest grace period that an election or a leadership transfer allows for slow disks."""
     stall_ns: int = 200 * MS
     """If the Raft core isn't called for this long, it assumes that the process has stalled."""
     transfer_ns: int = 400 * MS
@@ -81,21 +83,21 @@ class Timing:
     snapshot_delivery_ns: int = 10_000 * MS
     """Takes the place of `delivery_ns` for a peer that needs a snapshot."""
     late_for_ns: int = 2_000 * MS
-    """How long a leader stays while every acknowledgement comes too late to confirm it."""
+    """How long a leader stays while every acknowledgement comes too late for a leader lease."""
     stay_out_ns: int = 4_000 * MS
-    """The head start that other nodes get in elections after this one has given way."""
+    """The campaign back-off of a node that has stepped down because it couldn't serve."""
     stay_out_max_ns: int = 32_000 * MS
-    """The head start doubles each time that the node gives way, up to this limit."""
+    """The campaign back-off doubles each time that the node steps down, up to this limit."""
     setback_ns: int = 600_000 * MS
-    """How long a node remembers that it has given way."""
+    """How long after stepping down a node forgets its campaign back-off."""
     tenure_ns: int = 60_000 * MS
     """How long a leader stays, although it can't serve, if other leaders did no better."""
 
     @property
     def round_trip_max_ns(self) -> int:
-        """The longest round trip to a majority with which a leader is confirmed without a gap.
+        """The longest round trip to a majority with which the leader lease has no gap.
 
-        The followers' extra comes on top.
+        The followers' timeout extension comes on top.
         """
         return self.confirmed_for_ns - self.heartbeat_ns
 

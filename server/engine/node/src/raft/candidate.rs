@@ -5,24 +5,40 @@ use std::collections::BTreeSet;
 use super::messages::{Body, Message, VoteReply, VoteRequest};
 use super::state::{NodeState, Role};
 
-/// The candidate role, for one election attempt. Pre-votes come first, so that a node that returns from a partition
-/// can't disrupt the cluster with a new term.
+/// The candidate role, for one election attempt. Pre-votes come first, so that a node that returns
+/// from a partition can't disrupt the cluster with a new term.
 pub struct Candidate {
+    /// Whether this attempt is a pre-vote.
     pub is_pre: bool,
     begun_ns: u64,
+    /// The voters that would vote for this node in `term`, including itself.
     pre_votes: BTreeSet<u64>,
+    /// False in a real election, and after this node has withdrawn for a rival.
     takes_pre_votes: bool,
-    /// The nodes that voted for this node in its current term, if it stands in that term. They still count during
-    /// the next pre-vote, because a slow disk can delay a vote beyond the timeout.
+    /// The nodes that voted for this node in its current term, if it campaigns in that term. They
+    /// still count during the next pre-vote, because a slow disk can delay a vote beyond the
+    /// timeout.
     votes: Option<BTreeSet<u64>>,
+    /// The number of the save with this node's vote for itself, which counts only once it is
+    /// synced.
     own_vote_save: u64,
     /// The term that this node is campaigning for.
     term: u64,
 }
 
 impl Candidate {
-    /// Request votes from all other voters. `earlier` is the attempt that has just timed out, if any.
-    pub fn new(
+    /// Ask whether the others would vote for this node, without changing its term. `earlier` is the
+    /// attempt that has just timed out, if any.
+    pub fn begin_pre_vote(node: &mut NodeState, earlier: Option<&Candidate>) -> Self {
+        Self::new(node, true, false, earlier)
+    }
+
+    /// Begin a term and request votes. `is_transfer` is true if the leader asked for this election.
+    pub fn begin_election(node: &mut NodeState, is_transfer: bool) -> Self {
+        Self::new(node, false, is_transfer, None)
+    }
+
+    fn new(
         node: &mut NodeState,
         is_pre: bool,
         is_transfer: bool,
@@ -43,7 +59,8 @@ impl Candidate {
         };
         node.leader = None;
         if !is_pre {
-            (node.term, node.vote) = (candidate.term, Some(node.node_id));
+            node.term = candidate.term;
+            node.vote = Some(node.node_id);
         }
         node.timer.retry(node.now_ns);
         candidate.ask(node, is_transfer);
@@ -63,8 +80,8 @@ impl Candidate {
                 term: self.term,
                 ..node.message(voter, Body::VoteRequest(request))
             };
-            // A real request waits for the sync, or this node could win votes with entries that a crash then loses.
-            // A pre-vote binds nobody.
+            // A real request waits for the sync, or this node could win votes with entries that a
+            // crash then loses. A pre-vote binds nobody.
             node.send_message(message, !self.is_pre);
         }
     }
@@ -98,15 +115,19 @@ impl Candidate {
         (self.pre_votes.len() >= node.configuration().majority()).then_some(Role::Candidate)
     }
 
-    /// Withdraw from the pre-vote if it would split the vote with a node that got this one's.
-    pub fn yield_to(&mut self, node: &mut NodeState, rival: u64) {
-        if self.is_pre && rival < node.node_id && node.timer.withdraw(node.now_ns, node.term) {
-            self.takes_pre_votes = false;
+    /// Withdraw from the pre-vote if `rival`, which has just got this node's pre-vote, has a lower
+    /// id. Otherwise, the two would split the vote.
+    pub fn withdraw_for(&mut self, node: &mut NodeState, rival: u64) {
+        if self.is_pre && rival < node.node_id {
+            let has_withdrawn = node.timer.withdraw(node.now_ns, node.term);
+            if has_withdrawn {
+                self.takes_pre_votes = false;
+            }
         }
     }
 
     pub fn tick(&self, node: &mut NodeState) -> Option<Role> {
-        if node.is_alone() || !node.is_election_due() {
+        if node.is_alone() || !node.poll_election_timer() {
             return None;
         }
         node.timer.attempts += 1;
@@ -230,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pre_candidate_without_an_extra_withdraws_once_for_a_lower_id() {
+    fn a_pre_candidate_on_fast_links_withdraws_once_for_a_lower_id() {
         let request = VoteRequest {
             pre: true,
             last_index: 1,

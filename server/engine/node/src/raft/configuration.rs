@@ -1,4 +1,8 @@
 //! Cluster membership: the voters and their slots.
+//!
+//! A *slot* is a position in the cluster's list of addresses. A node id belongs to a data
+//! directory, so a node that has lost its disk returns to its slot as a different node. A
+//! configuration takes effect when its entry is appended, and is undone if that entry is truncated.
 
 use crate::fields::Fields;
 use crate::formats_gen::{CLUSTER_ID_BYTES, MEMBER_HEAD_BYTES};
@@ -12,6 +16,7 @@ pub struct Configuration {
     pub cluster_id: Vec<u8>,
     /// Sorted by slot.
     pub members: Vec<Member>,
+    /// The fixed number of slots. One is vacant between a `REMOVE` and its `ADD`.
     pub slots: usize,
 }
 
@@ -24,6 +29,7 @@ impl Configuration {
         voters
     }
 
+    /// The size of a quorum. Vacant slots don't count.
     pub fn majority(&self) -> usize {
         self.members.len() / 2 + 1
     }
@@ -31,15 +37,15 @@ impl Configuration {
     pub fn holder(&self, slot: u8) -> Option<u64> {
         self.members
             .iter()
-            .rfind(|member| member.0 == slot)
-            .map(|member| member.1)
+            .rfind(|&&(other, _)| other == slot)
+            .map(|&(_, node)| node)
     }
 
     pub fn slot_of(&self, node: u64) -> Option<u8> {
         self.members
             .iter()
-            .find(|member| member.1 == node)
-            .map(|member| member.0)
+            .find(|&&(_, other)| other == node)
+            .map(|&(slot, _)| slot)
     }
 
     pub fn without(&self, member: Member) -> Self {
@@ -95,7 +101,7 @@ pub fn encode_founding(configuration: &Configuration, version: u8) -> Vec<u8> {
     assert!(
         members
             .iter()
-            .map(|member| usize::from(member.0))
+            .map(|&(slot, _)| usize::from(slot))
             .eq(0..*slots),
         "{members:?} don't fill {slots} slots"
     );
@@ -109,13 +115,14 @@ pub fn founding_version(payload: &[u8]) -> u8 {
     split_version(payload).1
 }
 
+/// Split off the version byte that follows the members. Version 1 has no such byte.
 fn split_version(payload: &[u8]) -> (&[u8], u8) {
     match payload {
         [rest @ .., version]
             if rest
                 .len()
                 .checked_sub(CLUSTER_ID_BYTES)
-                .is_some_and(|it| it % MEMBER_HEAD_BYTES == 0) =>
+                .is_some_and(|members_bytes| members_bytes % MEMBER_HEAD_BYTES == 0) =>
         {
             (rest, *version)
         }
@@ -145,7 +152,9 @@ pub fn decode_founding(payload: &[u8]) -> Result<Configuration, String> {
 
 /// The configurations in a log, each with the index of the entry that introduced it.
 pub struct History {
+    /// Oldest first, and never empty: the first is the configuration at the log's base.
     steps: Vec<(u64, Configuration)>,
+    /// The voters of the last step, cached.
     voters: Vec<u64>,
 }
 
@@ -166,6 +175,7 @@ impl History {
         &self.steps[self.steps.len() - 1].1
     }
 
+    /// The index at which the current configuration began, or the log's base if that is later.
     pub fn changed_at(&self) -> u64 {
         self.steps[self.steps.len() - 1].0
     }
@@ -178,9 +188,10 @@ impl History {
     pub fn was_member(&self, node: u64) -> bool {
         self.steps
             .iter()
-            .any(|(_, held)| held.slot_of(node).is_some())
+            .any(|(_, configuration)| configuration.slot_of(node).is_some())
     }
 
+    /// Return the configuration that is in effect after entry `index`.
     pub fn at(&self, index: u64) -> &Configuration {
         &self
             .steps
@@ -195,6 +206,7 @@ impl History {
         self.steps.push((index, configuration));
     }
 
+    /// Undo the changes at or after `index`.
     pub fn truncate(&mut self, index: u64) {
         while self.steps.len() > 1 && self.changed_at() >= index {
             self.steps.pop();
@@ -203,9 +215,9 @@ impl History {
     }
 
     pub fn compact(&mut self, index: u64) {
-        let held = self.at(index).clone();
+        let configuration = self.at(index).clone();
         self.steps.retain(|(begun, _)| *begun > index);
-        self.steps.insert(0, (index, held));
+        self.steps.insert(0, (index, configuration));
     }
 }
 

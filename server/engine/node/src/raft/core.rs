@@ -1,5 +1,20 @@
-//! The Raft core of one node: a state machine whose states are the roles. `raft/core.py` lists the
-//! transitions.
+//! The driver's interface to Raft. It compares terms, answers vote requests and switches roles.
+//!
+//! Each role handles messages in `step` and timers in `tick`, and returns the next role, if any.
+//!
+//! | role            | next role     | when                                                    |
+//! | --------------- | ------------- | ------------------------------------------------------- |
+//! | follower        | pre-candidate | it hasn't heard from a leader in time                   |
+//! | follower        | candidate     | it gets `TimeoutNow`, or is the sole voter              |
+//! | pre-candidate   | candidate     | a quorum would vote for it                              |
+//! | pre-candidate   | leader        | late votes complete the quorum of its last election     |
+//! | pre-candidate   | follower      | it votes for another node                               |
+//! | candidate       | leader        | a quorum has voted for it                               |
+//! | (pre-)candidate | pre-candidate | there was no quorum in time                             |
+//! | (pre-)candidate | follower      | it hears from a leader of its term                      |
+//! | leader          | follower      | a quorum is silent, late or cut off, or its disk lags   |
+//! | leader          | follower      | a transfer times out after `TimeoutNow`                 |
+//! | any             | follower      | a newer term begins, its disk is full or it is reverted |
 
 use std::mem::{replace, take};
 use std::ops::Deref;
@@ -22,6 +37,8 @@ use crate::Entropy;
 /// The term of a cluster's first entry. It never has a leader.
 pub const FOUNDING_TERM: u64 = 1;
 
+/// Return the entry that bootstraps (*founds*) a cluster. Every member begins its log with it.
+/// `version` is that of the replicated state machine.
 pub fn founding_entry(configuration: &Configuration, version: u8) -> Entry {
     let payload = encode_founding(configuration, version).into();
     Entry {
@@ -39,12 +56,14 @@ enum State {
     Leader(Leader),
 }
 
-/// The Raft state machine. It dereferences to its `NodeState`, which only its own methods can change.
+/// The Raft state machine. It dereferences to its `NodeState`, which only its own methods can
+/// change.
 pub struct Raft {
     node: NodeState,
     state: State,
     /// The peers from this node's last term as the leader, if that has ended.
     former_peers: Vec<Progress>,
+    /// Whether this node has won an election since the last `take`.
     was_elected: bool,
 }
 
@@ -115,8 +134,9 @@ impl Raft {
 
     // Input
 
+    /// Handle a message from an authenticated peer of the same cluster.
     pub fn step(&mut self, message: &Message, now_ns: u64) {
-        self.see(now_ns);
+        self.observe_time(now_ns);
         if message.to != self.node_id || self.is_reverted {
             return;
         }
@@ -139,8 +159,8 @@ impl Raft {
                 message.is_from_leader().then_some(message.sender),
             );
         } else if message.term < self.term && !matches!(message.body, Body::VoteReply(_)) {
-            // The reply makes a stale leader step down. Otherwise, this node could neither follow it nor win an
-            // election against it.
+            // The term in this otherwise empty reply makes a stale leader step down. Otherwise,
+            // this node could neither follow it nor win an election against it.
             if message.is_from_leader() {
                 self.node.send(
                     message.sender,
@@ -151,6 +171,7 @@ impl Raft {
         }
         match self.step_role(message) {
             Some(Role::Follower) => {
+                // The sender has won the election in which this node was a candidate.
                 self.enter(State::Follower(Follower::default()));
                 self.step_role(message);
             }
@@ -169,8 +190,9 @@ impl Raft {
         }
     }
 
-    /// Return whether a message proves that this node has lost synced data. A heartbeat commits only entries that
-    /// this node has acknowledged, and it had synced them and the leader's term before that.
+    /// Return whether a message proves that this node has lost synced data. A heartbeat commits
+    /// only entries that this node has acknowledged, and it had synced them and the leader's term
+    /// before that.
     fn shows_reversion(&self, message: &Message) -> bool {
         match message.body {
             Body::Heartbeat(Heartbeat { commit, .. })
@@ -182,8 +204,9 @@ impl Raft {
         }
     }
 
+    /// Handle expired timers. The driver must call this no later than `wake_ns`.
     pub fn tick(&mut self, now_ns: u64) {
-        self.see(now_ns);
+        self.observe_time(now_ns);
         let role = match &mut self.state {
             State::Follower(follower) => follower.tick(&mut self.node),
             State::Candidate(candidate) => candidate.tick(&mut self.node),
@@ -192,8 +215,9 @@ impl Raft {
         self.change(role, false);
     }
 
+    /// Record that all saves up to `number` would survive a power failure.
     pub fn synced(&mut self, number: u64, now_ns: u64) {
-        self.see(now_ns);
+        self.observe_time(now_ns);
         self.node.timer.sync_ns = self.saves.waited_ns(self.now_ns);
         self.node.saves.synced(number);
         match &mut self.state {
@@ -206,6 +230,7 @@ impl Raft {
         }
     }
 
+    /// Record that the connection to a peer was lost, or that a snapshot didn't reach it.
     pub fn unreachable(&mut self, peer: u64) {
         match &mut self.state {
             State::Follower(follower) => follower.unreachable(&mut self.node, peer),
@@ -214,13 +239,15 @@ impl Raft {
         }
     }
 
+    /// Record that part of a peer's `Append` or snapshot has arrived, and more is to come.
     pub fn receiving(&mut self, peer: u64) {
         if let State::Follower(follower) = &mut self.state {
             follower.is_receiving |= self.node.leader == Some(peer);
         }
     }
 
-    /// Record the round trip to this node's nearest majority, or 0 if it is unknown.
+    /// Set the timeout extension from the round trip to this node's nearest quorum, which is 0 if
+    /// it is unknown. The extension has whole milliseconds, like the field that tells the leader.
     pub fn measured(&mut self, round_trip_ns: u64) {
         let extra_ns = (round_trip_ns / MS * MS).min(self.timing.extra_max_ns);
         self.node.timer.extra_ns = if round_trip_ns > self.timing.slow_links_ns {
@@ -230,13 +257,14 @@ impl Raft {
         };
     }
 
+    /// Record that a peer has connected. Messages sent while it was away were lost.
     pub fn reconnected(&mut self, peer: u64) {
         self.unreachable(peer);
         self.as_leader_do(|leader, node| leader.reconnected(node, peer));
     }
 
     pub fn disk_full(&mut self, is_full: bool, now_ns: u64) {
-        self.see(now_ns);
+        self.observe_time(now_ns);
         self.node.is_full = is_full;
         if is_full && self.role() != Role::Follower && !self.is_alone() {
             self.follow(self.term, None);
@@ -247,8 +275,8 @@ impl Raft {
         self.node.is_leaving = is_leaving;
     }
 
-    /// Whether this node has no log and has never voted. The founding term has no election, so a node that kept
-    /// only that term in a power loss has promised nothing.
+    /// Whether this node has no log and has never voted. The founding term has no election, so a
+    /// node that kept only that term in a power loss has promised nothing.
     pub fn is_empty(&self) -> bool {
         self.log.last_index() == 0 && self.term <= FOUNDING_TERM && self.vote.is_none()
     }
@@ -258,12 +286,13 @@ impl Raft {
         self.found_by(entry.term, now_ns, |node| node.append(entry))
     }
 
+    /// Like `found`, but begin with a snapshot in place of the first entry.
     pub fn found_with(&mut self, snapshot: Snapshot, now_ns: u64) -> bool {
         self.found_by(snapshot.term, now_ns, |node| node.restore(snapshot))
     }
 
     fn found_by(&mut self, term: u64, now_ns: u64, begin_log: impl FnOnce(&mut NodeState)) -> bool {
-        self.see(now_ns);
+        self.observe_time(now_ns);
         if !self.is_empty() {
             return false;
         }
@@ -273,9 +302,15 @@ impl Raft {
         true
     }
 
+    /// Return what the driver must do for all calls since the last `take`. The leader lease is
+    /// checked against `now_ns`, so that must be a fresh reading of the clock.
     pub fn take(&mut self, now_ns: u64) -> Effects {
-        self.see(now_ns);
-        // Applying an entry answers clients, which a leader that may have been replaced must not do.
+        self.observe_time(now_ns);
+        if let Some(leader) = self.as_leader() {
+            leader.check_invariants(self);
+        }
+        // Applying an entry answers clients, which a leader that may have been replaced must not
+        // do.
         let may_apply = !self.is_leader() || self.is_confirmed();
         let committed_to = if may_apply { self.commit } else { self.applied };
         Effects {
@@ -284,7 +319,8 @@ impl Raft {
         }
     }
 
-    /// Compact the log up to `index`, which must be applied and synced, and keep `trailing` entries.
+    /// Compact the log up to `index`, which must be applied and synced, and keep `trailing`
+    /// entries.
     pub fn compact(&mut self, index: u64, trailing: u64) -> Snapshot {
         self.node.compact(index, trailing)
     }
@@ -297,7 +333,8 @@ impl Raft {
         );
     }
 
-    fn see(&mut self, now_ns: u64) {
+    /// Advance the clock, and tell the election timer if the process has stalled.
+    fn observe_time(&mut self, now_ns: u64) {
         if now_ns.saturating_sub(self.now_ns) >= self.timing.stall_ns {
             self.node.timer.stalled();
         }
@@ -315,6 +352,7 @@ impl Raft {
             .is_some_and(|leader| leader.may_propose(self))
     }
 
+    /// Whether this node has the leader lease, at the latest time that any call has brought.
     pub fn is_confirmed(&self) -> bool {
         self.as_leader()
             .is_some_and(|leader| leader.is_confirmed(self, self.now_ns))
@@ -324,12 +362,14 @@ impl Raft {
         self.as_leader()?.transfer_target
     }
 
+    /// Return the peers that answer this leader's heartbeats, but don't receive its entries.
     pub fn cut_off(&self) -> Vec<u64> {
         self.as_leader()
             .map_or(Vec::new(), |leader| leader.cut_off(self))
     }
 
-    /// Return the stamp that a new entry would get, or that of the last entry if this node doesn't lead.
+    /// Return the stamp that a new entry would get, or that of the last entry if this node doesn't
+    /// lead.
     pub fn cluster_time(&self, now_ns: u64) -> u64 {
         self.as_leader().map_or(self.log.last_stamp(), |leader| {
             leader.cluster_time(self, now_ns)
@@ -346,17 +386,22 @@ impl Raft {
         self.as_leader_do(|leader, node| leader.propose(node, kind, payload))?
     }
 
+    /// Begin a leadership transfer, during which proposals are refused. Return the target, or None
+    /// if this node doesn't lead, a transfer is in progress, or no suitable voter is active.
     pub fn transfer(&mut self, now_ns: u64, target: Option<u64>) -> Option<u64> {
         self.advance_clock(now_ns);
         self.as_leader_do(|leader, node| leader.transfer(node, target))?
     }
 
+    /// Add an empty node as a learner for `slot`, and return whether it was accepted. Only this
+    /// leader knows of the learner: it gets entries, but isn't in the configuration.
     pub fn join(&mut self, learner: u64, slot: u8, now_ns: u64) -> bool {
         self.advance_clock(now_ns);
         self.as_leader_do(|leader, node| leader.join(node, learner, slot))
             .unwrap_or(false)
     }
 
+    /// Forget a learner that has disconnected, unless it has become a voter.
     pub fn leave(&mut self, learner: u64) {
         self.as_leader_do(|leader, node| leader.leave(node, learner));
     }
@@ -379,7 +424,8 @@ impl Raft {
         }
     }
 
-    /// Return the leader's node id, or None if no leader has been heard from recently.
+    /// Return the leader to name to clients: this node if it has the leader lease, or a leader that
+    /// it has recently heard from.
     pub fn named_leader(&self, now_ns: u64) -> Option<u64> {
         match self.as_leader() {
             Some(leader) => leader.is_confirmed(self, now_ns).then_some(self.node_id),
@@ -397,7 +443,8 @@ impl Raft {
     // Role transitions
 
     fn enter(&mut self, state: State) {
-        if let State::Leader(leader) = replace(&mut self.state, state) {
+        let previous = replace(&mut self.state, state);
+        if let State::Leader(leader) = previous {
             self.former_peers = leader.peers;
         }
     }
@@ -413,14 +460,13 @@ impl Raft {
                 } else {
                     None
                 };
-                State::Candidate(Candidate::new(node, true, false, earlier))
+                State::Candidate(Candidate::begin_pre_vote(node, earlier))
             }
-            Some(Role::Candidate) => {
-                State::Candidate(Candidate::new(node, false, is_transfer, None))
-            }
+            Some(Role::Candidate) => State::Candidate(Candidate::begin_election(node, is_transfer)),
             Some(Role::Leader) => {
-                (node.leader, node.timer.attempts, self.was_elected) =
-                    (Some(node.node_id), 0, true);
+                node.leader = Some(node.node_id);
+                node.timer.attempts = 0;
+                self.was_elected = true;
                 State::Leader(Leader::new(node))
             }
         };
@@ -430,7 +476,8 @@ impl Raft {
     fn follow(&mut self, term: u64, leader: Option<u64>) {
         let node = &mut self.node;
         if term > node.term {
-            (node.term, node.vote) = (term, None);
+            node.term = term;
+            node.vote = None;
         }
         node.leader = leader;
         node.timer.restart(node.now_ns);
@@ -439,8 +486,9 @@ impl Raft {
 
     // Handling vote requests
 
-    /// A leader relies on this refusal to know that no other node is elected while it is confirmed. It also holds
-    /// after a start, because this node may have acknowledged a heartbeat just before it stopped.
+    /// Return whether a leader lease may rely on this node. If so, it refuses a vote request
+    /// without adopting its term. That also holds after a start, because this node may have
+    /// acknowledged a heartbeat just before it stopped.
     fn refuses_votes(&self) -> bool {
         self.now_ns < self.promised_until_ns
             || self.hears_leader(self.now_ns)
@@ -450,8 +498,8 @@ impl Raft {
     }
 
     fn on_vote_request(&mut self, message: &Message, request: VoteRequest) {
-        // Only an empty node is sure to be no member. Any other may just lack the entry that added it, and the
-        // candidate may need its vote.
+        // Only an empty node is sure to be no member. Any other may just lack the entry that added
+        // it, and the candidate may need its vote.
         if !self.is_voter() && self.log.last_index() == 0 {
             return;
         }
@@ -466,13 +514,16 @@ impl Raft {
         if message.term < self.term || (!request.transfer && self.refuses_votes()) {
             self.node.send(message.sender, reply(false));
         } else if request.pre {
-            // The next term must not begin while this node's vote in the current one still waits for the disk.
+            // The next term must not begin while this node's vote in the current one still waits
+            // for the disk.
             let granted = message.term > self.term && is_recent && !self.is_saving_vote();
             if granted {
                 if let State::Candidate(candidate) = &mut self.state {
-                    candidate.yield_to(&mut self.node, message.sender);
+                    candidate.withdraw_for(&mut self.node, message.sender);
                 }
-                self.node.timer.make_way(self.node.now_ns, self.node.term);
+                self.node
+                    .timer
+                    .defer_campaign(self.node.now_ns, self.node.term);
             }
             self.node.send(message.sender, reply(granted));
         } else {

@@ -9,6 +9,7 @@ use super::state::{NodeState, Role};
 
 #[derive(Default)]
 pub struct Follower {
+    /// The last index up to which this leader's entries have arrived, synced or not.
     received: u64,
     /// Whether part of a long message has arrived since the last heartbeat reply.
     pub is_receiving: bool,
@@ -17,7 +18,8 @@ pub struct Follower {
 impl Follower {
     pub fn step(&mut self, node: &mut NodeState, message: &Message) -> Option<Role> {
         if message.is_from_leader() {
-            (node.leader, node.heard_ns) = (Some(message.sender), Some(node.now_ns));
+            node.leader = Some(message.sender);
+            node.heard_ns = Some(node.now_ns);
             node.timer.heard(node.now_ns);
         }
         match &message.body {
@@ -31,21 +33,31 @@ impl Follower {
     }
 
     pub fn tick(&self, node: &mut NodeState) -> Option<Role> {
+        debug_assert!(
+            node.heard_ns
+                .is_none_or(|heard_ns| node.timer.deadline_ns >= heard_ns + node.timing.refusal_ns),
+            "a follower doesn't time out during the leader lease"
+        );
         if node.is_alone() {
             return (!node.is_full).then_some(Role::Candidate);
         }
-        (node.now_ns >= node.timer.deadline_ns && node.is_election_due())
+        (node.now_ns >= node.timer.deadline_ns && node.poll_election_timer())
             .then_some(Role::PreCandidate)
     }
 
+    /// Campaign early if the lost connection was to the leader, which has then probably stopped.
     pub fn unreachable(&self, node: &mut NodeState, peer: u64) {
-        if let Some(heard_ns) = node.heard_ns.filter(|_| node.leader == Some(peer)) {
+        if node.leader != Some(peer) {
+            return;
+        }
+        if let Some(heard_ns) = node.heard_ns {
             let first = node
                 .configuration()
                 .members
                 .iter()
-                .map(|member| member.1)
+                .map(|&(_, node_id)| node_id)
                 .find(|&member| member != peer);
+            // A promised timeout extension delays the campaign as a later heartbeat would.
             let heard_ns = heard_ns.max(node.promised_until_ns - node.timing.refusal_ns);
             node.timer
                 .leader_gone(heard_ns, first == Some(node.node_id));
@@ -54,7 +66,8 @@ impl Follower {
 
     fn on_heartbeat(&mut self, node: &mut NodeState, sender: u64, message: &Heartbeat) {
         node.commit_to(message.commit);
-        // After a restart, only a log on its disk tells a node that it may have promised an extra.
+        // After a restart, only a log on its disk tells a node that it may have promised a timeout
+        // extension.
         let extra_ns = if node.stable_index() > 0 {
             node.timer.extra_ns
         } else {
@@ -80,9 +93,11 @@ impl Follower {
         if node.is_full && !message.entries.is_empty() {
             return;
         }
-        let (previous, round) = (message.prev_index, message.round);
+        let previous = message.prev_index;
+        let round = message.round;
         let agreed = previous.saturating_add(message.entries.len() as u64);
-        // The message is stale. Every leader has all committed entries, so the logs match up to the commit index.
+        // The message is stale. Every leader has all committed entries, so the logs match up to the
+        // commit index.
         if previous < node.commit {
             self.received = self.received.max(agreed);
             return self.answer(node, sender, round, node.commit);
@@ -105,9 +120,10 @@ impl Follower {
             if conflict <= node.log.last_index() {
                 node.replace_from(conflict);
             }
-            message.entries[(conflict - previous - 1) as usize..]
-                .iter()
-                .for_each(|entry| node.append(entry.clone()));
+            let already_held = (conflict - previous - 1) as usize;
+            for entry in &message.entries[already_held..] {
+                node.append(entry.clone());
+            }
         }
         node.commit_to(message.commit.min(agreed));
         self.answer(node, sender, round, agreed);

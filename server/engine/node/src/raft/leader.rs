@@ -1,4 +1,4 @@
-//! The leader role: log replication, heartbeats and leadership transfer.
+//! The leader role: replication, the commit rule, the leader lease and leadership transfer.
 
 use std::collections::VecDeque;
 
@@ -15,30 +15,49 @@ use super::progress::{find, Progress, State};
 use super::rounds::Rounds;
 use super::state::{NodeState, Role};
 
+/// How many of the latest commits are used to estimate the speed of a quorum's disks.
 const COMMITS_TIMED: usize = 8;
 
 /// A leadership transfer that is in progress.
 #[derive(Clone, Copy)]
 pub struct Transfer {
     pub target: u64,
+    /// The deadline of the current phase: the target's catching up, or its election.
     pub until_ns: u64,
-    /// Whether the target has been asked to start an election.
+    /// Whether the target was sent `TimeoutNow`, which ends the leader lease.
     pub is_sent: bool,
 }
 
-/// The leader role, for one term. Its methods name a peer by its place in `peers`.
+/// The leader role, for one term. Its methods name a peer by its position in `peers`.
+///
+/// # Invariants
+///
+/// - `peers` has every other voter of the current configuration.
+/// - The leader never truncates its log, and moves the commit index only to an entry of its own
+///   term that a quorum has synced.
+/// - The leader lease counts from the sending of a round of this term. It ends before the quorum
+///   that acknowledged the round may vote, even if those nodes restart.
+/// - Once `TimeoutNow` is sent, the leader lease never resumes in this term.
 pub(super) struct Leader {
     /// The other voters and the learners, in the order in which they were added.
     pub peers: Vec<Progress>,
     pub rounds: Rounds,
     pub transfer_target: Option<Transfer>,
+    /// All entries after this index are of this leader's term.
     elected_at: u64,
+    /// The stamp of the last entry at the election, from which cluster time continues.
     base_stamp: u64,
+    /// The time of the election on this node's clock.
     elected_ns: u64,
+    /// The index of this term's first entry, or 0 until the driver has proposed it.
     noop_index: u64,
+    /// If set, the next `tick` steps down and starts a campaign back-off.
     why_give_way: Option<Cause>,
+    /// When a heartbeat reply last found the leader lease running. It starts at the election.
     timely_ns: u64,
+    /// How long each of the latest commits took, from the proposal of its first entry.
     commit_times_ns: VecDeque<u64>,
+    /// The size of the entries after the commit index.
     uncommitted_bytes: usize,
 }
 
@@ -65,7 +84,24 @@ impl Leader {
         leader
     }
 
-    fn place_of(&self, node_id: u64) -> Option<usize> {
+    /// Check the invariants of the leader lease and of each peer's progress in a debug build.
+    pub fn check_invariants(&self, node: &NodeState) {
+        let rounds = &self.rounds;
+        debug_assert!(
+            rounds.confirmed <= rounds.last && rounds.confirmed_sent_ns <= rounds.begun_ns,
+            "the leader lease starts when a round is sent, not when it is acknowledged"
+        );
+        for peer in &self.peers {
+            debug_assert!(
+                peer.confirms_until_ns
+                    < rounds.begun_ns + node.timing.refusal_ns + node.timing.extra_max_ns,
+                "an extended leader lease ends before a restarted peer may vote"
+            );
+            peer.check_invariants(node.log.last_index());
+        }
+    }
+
+    fn position_of(&self, node_id: u64) -> Option<usize> {
         self.peers.iter().position(|peer| peer.node_id == node_id)
     }
 
@@ -73,8 +109,9 @@ impl Leader {
         find(&self.peers, node_id).expect("the progress of every other voter")
     }
 
-    /// Return the value that a majority has reached. `own` is that of this node.
-    fn reached(&self, node: &NodeState, own: u64, of_peer: fn(&Progress) -> u64) -> u64 {
+    /// Return the highest value that a quorum of the current voters has reached. `own` is this
+    /// node's.
+    fn quorum_value(&self, node: &NodeState, own: u64, of_peer: fn(&Progress) -> u64) -> u64 {
         let value = |&voter: &u64| {
             if voter == node.node_id {
                 own
@@ -89,11 +126,13 @@ impl Leader {
     }
 
     pub fn step(&mut self, node: &mut NodeState, message: &Message) {
-        match (self.place_of(message.sender), &message.body) {
-            (Some(place), _) if self.peers[place].is_reverted => {}
-            (Some(place), Body::AppendReply(reply)) => self.on_append_reply(node, place, reply),
-            (Some(place), Body::HeartbeatReply(reply)) => {
-                self.on_heartbeat_reply(node, place, reply)
+        match (self.position_of(message.sender), &message.body) {
+            (Some(position), _) if self.peers[position].is_reverted => {}
+            (Some(position), Body::AppendReply(reply)) => {
+                self.on_append_reply(node, position, reply)
+            }
+            (Some(position), Body::HeartbeatReply(reply)) => {
+                self.on_heartbeat_reply(node, position, reply)
             }
             _ => assert!(
                 !message.is_from_leader(),
@@ -103,6 +142,7 @@ impl Leader {
         }
     }
 
+    /// Handle expired timers. Return `Role::Follower` if this node must step down.
     pub fn tick(&mut self, node: &mut NodeState) -> Option<Role> {
         let now_ns = node.now_ns;
         if !node.is_alone() {
@@ -116,12 +156,14 @@ impl Leader {
                 return Some(Role::Follower);
             }
         }
-        if self
-            .transfer_target
-            .take_if(|transfer| now_ns >= transfer.until_ns)
-            .is_some_and(|it| it.is_sent)
-        {
-            return Some(Role::Follower);
+        if let Some(transfer) = self.transfer_target {
+            if now_ns >= transfer.until_ns {
+                self.transfer_target = None;
+                // The target may still be elected at any moment, so the leader lease can't resume.
+                if transfer.is_sent {
+                    return Some(Role::Follower);
+                }
+            }
         }
         if now_ns - self.rounds.begun_ns >= node.timing.heartbeat_ns {
             self.begin_round(node);
@@ -130,7 +172,8 @@ impl Leader {
         None
     }
 
-    /// Return whether another leader would do better. If all disks are slow, an election only interrupts service.
+    /// Return whether another leader would do better. If all disks are slow, an election only
+    /// interrupts service.
     fn disk_lags(&self, node: &NodeState) -> bool {
         let mut limit_ns = node.timing.sync_dead_ns;
         if node.commit > node.stable_index() {
@@ -161,13 +204,14 @@ impl Leader {
             .collect()
     }
 
+    /// Return whether some voters are cut off, and the other active ones are no quorum.
     fn is_undelivered(&self, node: &NodeState) -> bool {
         let all_cut_off = self.cut_off(node);
         let (cut_off, others): (Vec<u64>, Vec<u64>) = node
             .history
             .voters()
             .iter()
-            .partition(|it| all_cut_off.contains(it));
+            .partition(|voter| all_cut_off.contains(voter));
         let is_reached = |&voter: &u64| {
             voter == node.node_id || self.voter(voter).is_heard(node.now_ns, &node.timing)
         };
@@ -175,15 +219,17 @@ impl Leader {
             && others.into_iter().filter(is_reached).count() < node.configuration().majority()
     }
 
-    /// See "A leader that can't serve gives way" in docs/internals/reasons.md.
-    fn give_way(&mut self, node: &NodeState, cause: Cause) {
-        // If more nodes have given way than the cluster can spare, every link is probably broken.
+    /// Step down at the next `tick`. If another leader would probably do no better, do so only
+    /// after leading for `Timing::tenure_ns`.
+    fn request_step_down(&mut self, node: &NodeState, cause: Cause) {
+        // If more nodes have stepped down than the cluster can spare, every link is probably
+        // broken.
         let untried = node
             .other_voters()
             .filter(|&voter| !self.voter(voter).has_given_way)
             .count();
         let is_hopeless = untried < node.configuration().majority()
-            || node.setbacks.was_in_vain(node.heard_ns, node.now_ns);
+            || node.setbacks.had_no_successor(node.heard_ns, node.now_ns);
         if !is_hopeless || node.now_ns - self.elected_ns >= node.timing.tenure_ns {
             self.why_give_way = Some(cause);
         }
@@ -198,18 +244,19 @@ impl Leader {
     }
 
     pub fn unreachable(&mut self, peer: u64) {
-        if let Some(place) = self.place_of(peer) {
-            self.peers[place].lost();
+        if let Some(position) = self.position_of(peer) {
+            self.peers[position].become_probe();
         }
     }
 
-    /// Make a returning peer answer a heartbeat before it gets a snapshot, which would hide that it has lost data.
+    /// Make a returning peer answer a heartbeat before it gets a snapshot, which would hide that it
+    /// has lost data.
     pub fn reconnected(&mut self, node: &NodeState, peer: u64) {
-        let Some(place) = self.place_of(peer) else {
+        let Some(position) = self.position_of(peer) else {
             return;
         };
-        if (1..node.log.base_index()).contains(&self.peers[place].matched) {
-            self.peers[place].pause(self.rounds.last);
+        if (1..node.log.base_index()).contains(&self.peers[position].matched) {
+            self.peers[position].pause(self.rounds.last);
         }
     }
 
@@ -218,54 +265,66 @@ impl Leader {
     fn begin_round(&mut self, node: &mut NodeState) {
         let round = self.rounds.begin(node.now_ns);
         for peer in &self.peers {
-            // Beyond `matched`, the peer's log may differ from this one, so it must not commit further.
+            // Beyond `matched`, the peer's log may differ from this one, so it must not commit
+            // further.
             let heartbeat = Heartbeat {
                 commit: node.commit.min(peer.matched),
                 round,
             };
-            node.send(
-                peer.node_id,
-                if peer.is_reverted {
-                    Body::Reverted
-                } else {
-                    Body::Heartbeat(heartbeat)
-                },
-            );
+            let body = if peer.is_reverted {
+                Body::Reverted
+            } else {
+                Body::Heartbeat(heartbeat)
+            };
+            node.send(peer.node_id, body);
         }
     }
 
-    /// Return whether this node is sure to be the only leader. See "A leader answers only with a majority behind
-    /// it" in docs/internals/reasons.md.
+    /// Return whether this node has the leader lease, so that no other can have been elected. The
+    /// [parent module](super) gives the argument.
     pub fn is_confirmed(&self, node: &NodeState, now_ns: u64) -> bool {
         if node.is_alone() {
             return true;
         }
-        // Followers vote at once in a transfer, so their acknowledgements prove nothing once the target is asked.
-        !self
+        // Followers vote at once in a transfer, so their acknowledgements prove nothing once the
+        // target is asked.
+        if self
             .transfer_target
             .is_some_and(|transfer| transfer.is_sent)
-            && self.rounds.confirmed > 0
-            && self.is_timely(node, now_ns)
+        {
+            return false;
+        }
+        self.rounds.confirmed > 0 && self.is_timely(node, now_ns)
     }
 
+    /// Return whether the plain or the extended leader lease covers `now_ns`.
     fn is_timely(&self, node: &NodeState, now_ns: u64) -> bool {
         now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.confirmed_for_ns
             || self.has_promises(node, now_ns)
     }
 
-    /// Return whether a majority's heartbeat replies, with their extras, still confirm this node. Only today's voters
-    /// count, because two changes of members can be quicker than an extra.
+    /// Return whether a quorum's heartbeat replies, each with its timeout extension, still support
+    /// the leader lease. The quorum is counted anew among the current voters, because two
+    /// membership changes could replace the one that promised before its extensions end.
     pub fn has_promises(&self, node: &NodeState, now_ns: u64) -> bool {
-        now_ns < self.reached(node, u64::MAX, |peer| peer.confirms_until_ns)
+        now_ns < self.quorum_value(node, u64::MAX, |peer| peer.confirms_until_ns)
     }
 
-    fn on_heartbeat_reply(&mut self, node: &mut NodeState, place: usize, message: &HeartbeatReply) {
-        self.heard_from(node, place, message.round);
-        let (peer, now_ns) = (&mut self.peers[place], node.now_ns);
+    fn on_heartbeat_reply(
+        &mut self,
+        node: &mut NodeState,
+        position: usize,
+        message: &HeartbeatReply,
+    ) {
+        self.heard_from(node, position, message.round);
+        let peer = &mut self.peers[position];
+        let now_ns = node.now_ns;
         let mut received = message.received.map(|received| received.max(peer.matched));
-        // However slow the link is, another leader or another attempt would only start the transfer again.
+        // However slow the link is, another leader or another attempt would only start the transfer
+        // again.
         if message.is_receiving {
-            (received, peer.snapshot_ns) = (None, now_ns);
+            received = None;
+            peer.snapshot_ns = now_ns;
         }
         peer.delivery.reported(received, now_ns);
         peer.has_given_way = message.has_given_way;
@@ -279,41 +338,41 @@ impl Leader {
             self.timely_ns = now_ns;
         }
         if now_ns - self.timely_ns >= node.timing.late_for_ns {
-            self.give_way(node, Cause::Late);
-        } else if self.peers[place].delivery.missing_ns != 0 && self.is_undelivered(node) {
-            self.give_way(node, Cause::Undelivered);
+            self.request_step_down(node, Cause::Late);
+        } else if self.peers[position].delivery.missing_ns != 0 && self.is_undelivered(node) {
+            self.request_step_down(node, Cause::Undelivered);
         }
-        let peer = &mut self.peers[place];
-        // The peer is alive but may have dropped the snapshot, for example because its disk was full.
+        let peer = &mut self.peers[position];
+        // The peer is alive but may have dropped the snapshot, for example because its disk was
+        // full.
         if peer.state == State::Snapshot
             && now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns
         {
-            peer.lost();
+            peer.become_probe();
         }
-        // The acknowledgement may have been lost. The reply to an empty `Append` shows whether the peer has the
-        // snapshot.
-        if let Some(snapshot) = peer
-            .snapshot
-            .as_ref()
-            .filter(|_| peer.state == State::Snapshot)
-        {
-            let (to, previous) = (peer.node_id, (snapshot.index, snapshot.term));
-            return self.send_append(node, to, previous, Vec::new());
+        // The acknowledgement may have been lost. The reply to an empty `Append` shows whether the
+        // peer has the snapshot.
+        if let (State::Snapshot, Some(snapshot)) = (peer.state, &peer.snapshot) {
+            let to = peer.node_id;
+            let (prev_index, prev_term) = (snapshot.index, snapshot.term);
+            return self.send_append(node, to, prev_index, prev_term, Vec::new());
         }
         peer.heard_round(message.round);
         // If an earlier `Append` was lost, the peer reveals that by rejecting an empty one.
         if peer.matched < node.log.last_index() || peer.state == State::Probe {
-            self.replicate(node, place, true);
+            self.replicate(node, position, true);
         }
     }
 
-    fn heard_from(&mut self, node: &NodeState, place: usize, round: u64) {
-        let peer = &mut self.peers[place];
-        (peer.heard_ns, peer.answered) = (node.now_ns, true);
+    /// Record a reply, and renew the leader lease if a quorum has now acknowledged a later round.
+    fn heard_from(&mut self, node: &NodeState, position: usize, round: u64) {
+        let peer = &mut self.peers[position];
+        peer.heard_ns = node.now_ns;
+        peer.answered = true;
         if round > peer.round {
             peer.round = round;
             self.rounds
-                .confirm(self.reached(node, self.rounds.last, |peer| peer.round));
+                .confirm(self.quorum_value(node, self.rounds.last, |peer| peer.round));
         }
     }
 
@@ -331,8 +390,8 @@ impl Leader {
             && self.uncommitted_bytes <= node.windows.uncommitted_bytes
     }
 
-    /// Time continues from the last entry, so a lease never expires early because of an election. See "Time comes
-    /// from the log" in docs/internals/reasons.md.
+    /// Return the stamp for a new entry. Time continues from the last entry before the election, so
+    /// an election can make a client's lease expire late, but never early.
     pub fn cluster_time(&self, node: &NodeState, now_ns: u64) -> u64 {
         node.log.last_stamp().max(
             self.base_stamp
@@ -340,6 +399,8 @@ impl Leader {
         )
     }
 
+    /// Append an entry and return its index, or None if it is refused. A term has exactly one
+    /// `NOOP`, which comes first.
     pub fn propose(&mut self, node: &mut NodeState, kind: u8, payload: Vec<u8>) -> Option<u64> {
         if kind == NOOP {
             if self.noop_index > 0 {
@@ -357,10 +418,8 @@ impl Leader {
             let (_, removed) = decode_member(&payload).expect("a payload from `next_change`");
             self.peers.retain(|peer| peer.node_id != removed);
         }
-        let (index, stamp) = (
-            node.log.last_index() + 1,
-            self.cluster_time(node, node.now_ns),
-        );
+        let index = node.log.last_index() + 1;
+        let stamp = self.cluster_time(node, node.now_ns);
         let entry = Entry {
             index,
             term: node.term,
@@ -370,8 +429,8 @@ impl Leader {
         };
         self.uncommitted_bytes += entry.size();
         node.append(entry);
-        for place in 0..self.peers.len() {
-            self.replicate(node, place, false);
+        for position in 0..self.peers.len() {
+            self.replicate(node, position, false);
         }
         // A change of members can lower the majority, and thereby commit entries.
         if kind != BATCH {
@@ -380,18 +439,21 @@ impl Leader {
         index
     }
 
-    fn replicate(&mut self, node: &mut NodeState, place: usize, mut even_empty: bool) {
-        while even_empty || self.peers[place].next != node.log.last_index() + 1 {
-            let peer = &mut self.peers[place];
-            let is_open = peer.is_open(&node.windows);
-            if !(is_open || (even_empty && peer.state == State::Replicate)) {
+    /// Send a peer as many entries as its window allows, or a snapshot if they are compacted. With
+    /// `even_empty`, send an `Append` even if there are no entries or the window is full.
+    fn replicate(&mut self, node: &mut NodeState, position: usize, mut even_empty: bool) {
+        while even_empty || self.peers[position].next != node.log.last_index() + 1 {
+            let peer = &mut self.peers[position];
+            let can_send = peer.can_send(&node.windows);
+            if !(can_send || (even_empty && peer.state == State::Replicate)) {
                 return;
             }
-            let (to, previous) = (peer.node_id, peer.next - 1);
+            let to = peer.node_id;
+            let previous = peer.next - 1;
             let Some(previous_term) = node.log.term(previous) else {
-                return self.send_snapshot(node, place);
+                return self.send_snapshot(node, position);
             };
-            let entries = if is_open {
+            let entries = if can_send {
                 node.log.slice_within(peer.next, node.windows.append_bytes)
             } else {
                 &[]
@@ -401,7 +463,7 @@ impl Leader {
             }
             peer.sent(entries, self.rounds.last);
             let entries = entries.to_vec();
-            self.send_append(node, to, (previous, previous_term), entries);
+            self.send_append(node, to, previous, previous_term, entries);
             even_empty = false;
         }
     }
@@ -410,7 +472,8 @@ impl Leader {
         &self,
         node: &mut NodeState,
         to: u64,
-        (prev_index, prev_term): (u64, u64),
+        prev_index: u64,
+        prev_term: u64,
         entries: Vec<Entry>,
     ) {
         let append = Append {
@@ -423,13 +486,13 @@ impl Leader {
         node.send(to, Body::Append(append));
     }
 
-    fn send_snapshot(&mut self, node: &mut NodeState, place: usize) {
-        let peer = &mut self.peers[place];
+    fn send_snapshot(&mut self, node: &mut NodeState, position: usize) {
+        let peer = &mut self.peers[position];
         let snapshot = node
             .snapshot
             .clone()
             .expect("a snapshot of the entries that are compacted");
-        peer.awaits_snapshot(snapshot.clone(), node.now_ns);
+        peer.become_snapshot(snapshot.clone(), node.now_ns);
         node.send(
             peer.node_id,
             Body::InstallSnapshot(InstallSnapshot {
@@ -439,37 +502,39 @@ impl Leader {
         );
     }
 
-    fn on_append_reply(&mut self, node: &mut NodeState, place: usize, message: &AppendReply) {
-        if !message.accepted && self.peers[place].has_forgotten(message.index, message.round) {
-            return self.peers[place].mark_reverted();
+    fn on_append_reply(&mut self, node: &mut NodeState, position: usize, message: &AppendReply) {
+        if !message.accepted && self.peers[position].has_forgotten(message.index, message.round) {
+            return self.peers[position].mark_reverted();
         }
-        self.heard_from(node, place, message.round);
+        self.heard_from(node, position, message.round);
         if message.index > node.log.last_index() {
             return;
         }
-        if !message.accepted {
+        let peer = &mut self.peers[position];
+        if message.accepted {
+            let has_advanced = peer.accepted(message.index, node.log.base_index());
+            if has_advanced {
+                peer.match_round = self.rounds.last;
+                if message.index > node.commit {
+                    self.advance_commit(node);
+                }
+                self.try_send_timeout_now(node);
+            }
+        } else {
             let next = node.log.last_at_most(message.hint_index, message.hint_term) + 1;
-            if !self.peers[place].refused(message.index, next) {
+            let is_current = peer.refused(message.index, next);
+            if !is_current {
                 return;
             }
-        } else if self.peers[place].accepted(message.index, node.log.base_index()) {
-            self.peers[place].match_round = self.rounds.last;
-            if message.index > node.commit {
-                self.advance_commit(node);
-            }
-            self.hand_over(node);
         }
-        self.replicate(
-            node,
-            place,
-            self.peers[place].state == State::Probe && !message.accepted,
-        );
+        let must_probe = self.peers[position].state == State::Probe && !message.accepted;
+        self.replicate(node, position, must_probe);
     }
 
-    /// Commit the entries that a majority has synced, if the last of them is from this term. A later leader could
-    /// still replace an entry of an earlier term, even if a majority has it.
+    /// Commit the entries that a majority has synced, if the last of them is from this term. A
+    /// later leader could still replace an entry of an earlier term, even if a majority has it.
     pub fn advance_commit(&mut self, node: &mut NodeState) {
-        let index = self.reached(node, node.stable_index(), |peer| peer.matched);
+        let index = self.quorum_value(node, node.stable_index(), |peer| peer.matched);
         if index <= node.commit || node.log.term(index) != Some(node.term) {
             return;
         }
@@ -487,6 +552,8 @@ impl Leader {
 
     // Transfer
 
+    /// Begin a leadership transfer to an active voter, and return its id. Without a `target`,
+    /// prefer voters that have no campaign back-off, and then the highest match index.
     pub fn transfer(&mut self, node: &mut NodeState, target: Option<u64>) -> Option<u64> {
         if self.transfer_target.is_some() {
             return None;
@@ -497,26 +564,27 @@ impl Leader {
                 && node.history.voters().contains(&peer.node_id)
                 && peer.is_heard(node.now_ns, &node.timing)
         };
-        let ranks = self
+        let best = self
             .peers
             .iter()
             .filter(is_fit)
-            .map(|peer| (!peer.has_given_way, peer.matched, peer.node_id));
-        let (_, _, target) = ranks.max()?;
+            .max_by_key(|peer| (!peer.has_given_way, peer.matched, peer.node_id))?;
+        let target = best.node_id;
         // The target must sync the remaining entries, which takes a while if all disks are slow.
-        let patience_ns =
+        let sync_grace_ns =
             (2 * self.commit_times_ns.iter().min().unwrap_or(&0)).min(node.timing.patience_max_ns);
-        let until_ns = node.now_ns + node.timing.transfer_ns + patience_ns;
+        let until_ns = node.now_ns + node.timing.transfer_ns + sync_grace_ns;
         self.transfer_target = Some(Transfer {
             target,
             until_ns,
             is_sent: false,
         });
-        self.hand_over(node);
+        self.try_send_timeout_now(node);
         Some(target)
     }
 
-    fn hand_over(&mut self, node: &mut NodeState) {
+    /// Ask the target of a transfer to campaign, once it has synced the whole log.
+    fn try_send_timeout_now(&mut self, node: &mut NodeState) {
         let Some(Transfer {
             target,
             is_sent: false,
@@ -543,7 +611,7 @@ impl Leader {
         {
             return false;
         }
-        if self.place_of(learner).is_none() {
+        if self.position_of(learner).is_none() {
             self.peers.push(Progress::new(
                 learner,
                 node.log.last_index() + 1,
@@ -565,8 +633,8 @@ impl Leader {
         if self.peers.iter().all(|peer| peer.slot.is_none()) {
             return;
         }
-        // The previous change and this term's NOOP must be committed first. Otherwise, there could be two
-        // majorities with no node in common.
+        // The previous change and this term's NOOP must be committed first. Otherwise, there could
+        // be two majorities with no node in common.
         let is_settled =
             self.noop_index > 0 && node.commit >= self.noop_index.max(node.history.changed_at());
         if !is_settled || !self.may_propose(node) {

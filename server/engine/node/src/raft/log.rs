@@ -1,11 +1,23 @@
-//! The in-memory part of a node's log. Unlike the Python log, it can evict old payloads.
+//! The in-memory log: every entry since the last compaction, synced or not.
+//!
+//! To bound memory, the payloads of old entries are *evicted*, and then exist only on disk.
 
 use super::messages::{Entry, Payload, Snapshot, BATCH};
 
-/// A contiguous range of entries, from `base_index` + 1 to `last_index`.
+/// The entries from `base_index + 1` to `last_index`.
+///
+/// # Invariants
+///
+/// - Indexes have no gaps, and terms never decrease, from the base onwards. Entries come from disks
+///   and peers, so `append` checks this in every build.
+/// - `base_index <= evicted_to <= last_index()`.
 pub struct Log {
+    /// The index of the *base*: the last compacted entry, or 0. A snapshot covers at least this
+    /// much.
     base_index: u64,
+    /// The base's term, for the consistency check of an `Append` that follows it.
     base_term: u64,
+    /// The base's cluster time.
     base_stamp: u64,
     entries: Vec<Entry>,
     /// `evict` has passed the entries up to this index.
@@ -66,6 +78,7 @@ impl Log {
             .then(|| self.entries[self.count_to(index) - 1].term)
     }
 
+    /// Return the cluster time at `index`, which must be the base or in the log.
     pub fn stamp(&self, index: u64) -> u64 {
         if index == self.base_index {
             return self.base_stamp;
@@ -88,19 +101,23 @@ impl Log {
         self.slice(first, u64::MAX)
     }
 
-    /// Return the entries from `first` on that fit into `limit_bytes`, but at least one if there is any.
+    /// Return the entries from `first` on that fit into `limit_bytes`, but at least one if there is
+    /// any.
     pub fn slice_within(&self, first: u64, limit_bytes: usize) -> &[Entry] {
-        let (entries, mut size) = (self.slice_from(first), 0);
-        let fitting = entries.iter().take_while(|entry| {
+        let entries = self.slice_from(first);
+        let mut size = 0;
+        for (count, entry) in entries.iter().enumerate() {
             size += entry.size();
-            size <= limit_bytes
-        });
-        &entries[..fitting.count().max(1).min(entries.len())]
+            if size > limit_bytes {
+                return &entries[..count.max(1)];
+            }
+        }
+        entries
     }
 
     pub fn append(&mut self, entry: Entry) -> Result<(), String> {
         let (index, term) = (self.last_index(), self.last_term());
-        // The log must have room for the index after its last one.
+        // The index after the last one must fit into a `u64`.
         if index.checked_add(1) != Some(entry.index) || entry.index == u64::MAX || entry.term < term
         {
             return Err(format!(
@@ -122,6 +139,7 @@ impl Log {
         );
         self.entries.truncate(self.count_to(index - 1));
         self.count_cache();
+        self.check_invariants();
     }
 
     /// Drop the entries up to `index`, unless they have already been dropped.
@@ -133,8 +151,11 @@ impl Log {
         let stamp = self.stamp(index);
         self.entries.drain(..self.count_to(index));
         self.entries.shrink_to(2 * self.entries.len());
-        (self.base_index, self.base_term, self.base_stamp) = (index, term, stamp);
+        self.base_index = index;
+        self.base_term = term;
+        self.base_stamp = stamp;
         self.count_cache();
+        self.check_invariants();
     }
 
     fn count_cache(&mut self) {
@@ -146,18 +167,33 @@ impl Log {
             .sum();
     }
 
-    /// Evict the oldest payloads until `kept_bytes` are left, but none after entry `last`. The entries up
-    /// to `last` must be applied and synced, because only those never change.
+    /// Evict the oldest payloads until `kept_bytes` are left, but none after entry `last`. The
+    /// entries up to `last` must be applied and synced, because only those never change.
     pub fn evict(&mut self, last: u64, kept_bytes: usize) {
         while self.cached_bytes > kept_bytes && self.evicted_to < last {
-            let place = self.count_to(self.evicted_to);
-            let entry = &mut self.entries[place];
+            let position = self.count_to(self.evicted_to);
+            let entry = &mut self.entries[position];
             self.cached_bytes -= entry.payload.length();
             if entry.kind == BATCH {
                 entry.payload = Payload::evicted(entry.payload.length());
             }
             self.evicted_to += 1;
         }
+        self.check_invariants();
+    }
+
+    /// `append` checks each new entry, so it is enough to check the start of the log here.
+    fn check_invariants(&self) {
+        if let Some(first) = self.entries.first() {
+            debug_assert!(
+                first.index == self.base_index + 1 && first.term >= self.base_term,
+                "the entries continue from the base"
+            );
+        }
+        debug_assert!(
+            (self.base_index..=self.last_index()).contains(&self.evicted_to),
+            "eviction stays within the log"
+        );
     }
 
     /// Return whether another log, which ends as given, is at least as up to date as this one.
@@ -173,8 +209,8 @@ impl Log {
         entries.iter().find(is_missing).map(|entry| entry.index)
     }
 
-    /// Return the last entry at or before `index` whose term is no higher than `term`. If another log has `term` at
-    /// `index`, the two logs can't match beyond that entry.
+    /// Return the last entry at or before `index` whose term is no higher than `term`. If another
+    /// log has `term` at `index`, the two logs can't match beyond that entry.
     pub fn last_at_most(&self, index: u64, term: u64) -> u64 {
         if index <= self.base_index {
             return index;

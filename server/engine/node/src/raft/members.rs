@@ -1,4 +1,8 @@
-//! Lets the leader replace an unresponsive member with a learner.
+//! Decides when the leader replaces a silent voter with a learner.
+//!
+//! That takes two entries: `REMOVE` vacates the slot, and `ADD` fills it. Both need an active
+//! learner that has all committed entries. `REMOVE` also needs an active quorum of the remaining
+//! voters.
 
 use super::configuration::encode_members;
 use super::messages::{ADD, REMOVE};

@@ -11,8 +11,8 @@ pub use crate::formats_gen::{
 /// The per-entry overhead, which counts towards flow control and size limits.
 pub const ENTRY_OVERHEAD_BYTES: usize = 32;
 
-/// An entry's payload. That of a `BATCH` may be evicted, which leaves only its length: Raft never reads
-/// it, and `storage::reader` can fetch it from the disk.
+/// An entry's payload. That of a `BATCH` may be evicted, which leaves only its length: Raft never
+/// reads it, and `storage::reader` can fetch it from the disk.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Payload {
     bytes: Option<Arc<Vec<u8>>>,
@@ -58,6 +58,8 @@ impl From<Vec<u8>> for Payload {
 pub struct Entry {
     pub index: u64,
     pub term: u64,
+    /// `BATCH` holds commands, and `NOOP` begins a term with its settings. Raft reads neither
+    /// payload. `FOUND` holds the first configuration, and `ADD` and `REMOVE` change one voter.
     pub kind: u8,
     /// The cluster time in nanoseconds.
     pub stamp: u64,
@@ -74,13 +76,14 @@ pub fn size_of_all(entries: &[Entry]) -> usize {
     entries.iter().map(Entry::size).sum()
 }
 
+/// What a node must store besides its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct HardState {
     pub term: u64,
     pub vote: Option<u64>,
 }
 
-/// A snapshot's Raft metadata.
+/// A snapshot's metadata, as of the last entry that it covers. The driver handles its contents.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Snapshot {
     pub index: u64,
@@ -89,55 +92,75 @@ pub struct Snapshot {
     pub configuration: Configuration,
 }
 
+/// The paper's AppendEntries.
 #[derive(Clone, Debug)]
 pub struct Append {
     pub prev_index: u64,
     pub prev_term: u64,
+    /// Numbered consecutively from `prev_index + 1`. There may be none.
     pub entries: Vec<Entry>,
     pub commit: u64,
+    /// The leader's latest heartbeat round. The reply echoes it, and so renews the leader lease.
     pub round: u64,
 }
 
+/// The reply to `Append` and `InstallSnapshot`.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendReply {
     pub accepted: bool,
+    /// If accepted, the follower has synced the leader's log up to here. Otherwise, this is the
+    /// rejected `prev_index`.
     pub index: u64,
+    /// In a rejection, the highest index at which the logs may match.
     pub hint_index: u64,
+    /// The follower's term at `hint_index`, which lets the leader skip whole terms.
     pub hint_term: u64,
     pub round: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct Heartbeat {
+    /// The leader's commit index, but at most the receiver's match index.
     pub commit: u64,
     pub round: u64,
 }
 
+/// The reply to `Heartbeat`. With round 0, it only tells a stale leader of a newer term.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeartbeatReply {
     pub round: u64,
+    /// The last index up to which this leader's entries have arrived, synced or not. Older releases
+    /// don't say, and neither does a node whose disk is full.
     pub received: Option<u64>,
+    /// Whether the sender has recently stepped down because it couldn't serve.
     pub has_given_way: bool,
+    /// Whether part of an `Append` or a snapshot has arrived since the last heartbeat reply.
     pub is_receiving: bool,
-    /// How much longer than usual the sender promises to neither vote nor stand.
+    /// The timeout extension: how much longer than `Timing::refusal_ns` the sender promises to
+    /// neither vote nor campaign.
     pub extra_ms: u16,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct VoteRequest {
+    /// Whether this is a pre-vote, which changes nobody's term or vote.
     pub pre: bool,
     pub last_index: u64,
     pub last_term: u64,
+    /// Whether the leader asked for this election. It has then given up the leader lease, so nodes
+    /// may vote even if they have just heard from it.
     pub transfer: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub struct VoteReply {
+    /// The term for which the vote was requested.
     pub campaign: u64,
     pub pre: bool,
     pub granted: bool,
 }
 
+/// The driver sends the snapshot's file with this message, and delivers it once the file is whole.
 #[derive(Clone, Debug)]
 pub struct InstallSnapshot {
     pub snapshot: Snapshot,
@@ -154,7 +177,10 @@ pub enum Body {
     VoteRequest(VoteRequest),
     VoteReply(VoteReply),
     InstallSnapshot(InstallSnapshot),
+    /// Transfers leadership: the receiver campaigns at once, without a pre-vote.
     TimeoutNow,
+    /// Tells a node to stop for good, because it has lost acknowledged entries. With `COPIED_TERM`,
+    /// the reason is that it has run in two processes.
     Reverted,
 }
 
@@ -162,6 +188,7 @@ pub enum Body {
 pub struct Message {
     pub sender: u64,
     pub to: u64,
+    /// The sender's term. A request for a pre-vote has the term that the sender would begin.
     pub term: u64,
     pub body: Body,
 }

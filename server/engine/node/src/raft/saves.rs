@@ -7,7 +7,9 @@ use super::messages::{Entry, HardState, Snapshot};
 /// Data to write to disk. The driver calls `synced(number)` once all of it is there.
 #[derive(Clone, Debug)]
 pub struct Save {
+    /// Counts from 1 after each start. Saves must be written in this order.
     pub number: u64,
+    /// The term and vote, if they have changed.
     pub hard_state: Option<HardState>,
     /// A snapshot from the leader, which replaces all previously saved entries.
     pub snapshot: Option<Snapshot>,
@@ -15,6 +17,7 @@ pub struct Save {
     pub entries: Vec<Entry>,
 }
 
+/// A save that the driver has got, but not yet synced.
 struct Pending {
     number: u64,
     /// The first and last index that the save writes, if it writes any.
@@ -29,6 +32,7 @@ pub struct Saves {
     pub given: u64,
     /// The number of the last save that is on disk.
     pub done: u64,
+    /// The saves after `done`, oldest first.
     pending: VecDeque<Pending>,
 }
 
@@ -49,6 +53,7 @@ impl Saves {
             .map_or(0, |save| now_ns.saturating_sub(save.begun_ns))
     }
 
+    /// Number a new save. The entries that it overwrites no longer count as synced.
     pub fn give(
         &mut self,
         hard_state: Option<HardState>,
@@ -80,6 +85,7 @@ impl Saves {
         }
     }
 
+    /// Record that all saves up to `number` are on disk.
     pub fn synced(&mut self, number: u64) {
         assert!(
             number <= self.given,
@@ -93,9 +99,12 @@ impl Saves {
             .drain(..count)
             .filter_map(|save| save.range)
             .next_back();
-        let reached = written.map_or(self.stable_index, |(_, last)| last);
-        // An entry that a pending save overwrites isn't safe on disk, even if its contents stay the same.
-        let overwritten = self.pending.iter().filter_map(|save| save.range);
-        self.stable_index = overwritten.fold(reached, |reached, (first, _)| reached.min(first - 1));
+        let mut stable_index = written.map_or(self.stable_index, |(_, last)| last);
+        // An entry that a pending save overwrites isn't safe on disk, even if its contents stay the
+        // same.
+        for (first, _) in self.pending.iter().filter_map(|save| save.range) {
+            stable_index = stable_index.min(first - 1);
+        }
+        self.stable_index = stable_index;
     }
 }

@@ -21,16 +21,21 @@ pub enum Role {
 
 impl Role {
     pub fn name(self) -> &'static str {
-        ["follower", "pre-candidate", "candidate", "leader"][self as usize]
+        match self {
+            Role::Follower => "follower",
+            Role::PreCandidate => "pre-candidate",
+            Role::Candidate => "candidate",
+            Role::Leader => "leader",
+        }
     }
 }
 
-/// Return the configuration that `entry` makes of `held`, or None if it isn't about members.
-pub fn changed(held: &Configuration, entry: &Entry) -> Result<Option<Configuration>, String> {
+/// Return the configuration after `entry`, or None if the entry isn't about membership.
+pub fn changed(current: &Configuration, entry: &Entry) -> Result<Option<Configuration>, String> {
     Ok(Some(match entry.kind {
         FOUND => decode_founding(entry.payload.bytes())?,
-        REMOVE => held.without(decode_member(entry.payload.bytes())?),
-        ADD => held.with_member(decode_member(entry.payload.bytes())?)?,
+        REMOVE => current.without(decode_member(entry.payload.bytes())?),
+        ADD => current.with_member(decode_member(entry.payload.bytes())?)?,
         _ => return Ok(None),
     }))
 }
@@ -40,6 +45,7 @@ pub fn changed(held: &Configuration, entry: &Entry) -> Result<Option<Configurati
 pub struct Restored {
     pub hard_state: HardState,
     pub snapshot: Option<Snapshot>,
+    /// The entries after the snapshot, or the whole log if there is no snapshot.
     pub entries: Vec<Entry>,
 }
 
@@ -47,45 +53,79 @@ pub struct Restored {
 #[derive(Default)]
 pub struct Effects {
     pub save: Option<Save>,
+    /// Messages to send at once, without waiting for `save`.
     pub now: Vec<Message>,
     /// Messages to send only once all saves up to the number `after` are synced.
     pub after_sync: Vec<Message>,
+    /// The number of the save that `after_sync` waits for.
     pub after: u64,
+    /// Entries to apply in order, after any snapshot in `save`. A leader gets none while it lacks
+    /// the leader lease. A former leader gets them like any follower, and must not answer clients.
     pub committed: Vec<Entry>,
+    /// Whether the node has become the leader. If so, the driver must propose the term's `NOOP`.
     pub elected: bool,
 }
 
+/// The part of a node's state that outlasts a change of role.
+///
+/// # Invariants
+///
+/// - `log.base_index() <= applied <= commit <= log.last_index()`.
+/// - While the node runs, `commit` never decreases, and no entry up to it is truncated.
+/// - `stable_index() <= log.last_index()` whenever the effects have just been taken. `commit` may
+///   exceed `stable_index()`, because other nodes can form the quorum.
+/// - `term` never decreases, and a `vote` once cast stays until the term changes.
 pub struct NodeState {
     pub node_id: u64,
     pub timing: Timing,
     pub windows: Windows,
     pub term: u64,
+    /// The node that this one has voted for in `term`.
     pub vote: Option<u64>,
+    /// The leader of `term`, while this node follows it or is that leader.
     pub leader: Option<u64>,
     /// When this node last heard from a leader.
     pub heard_ns: Option<u64>,
-    /// Until this time, a leader may rely on this node to neither vote nor stand.
+    /// Until this time, a leader lease may rely on this node to neither vote nor campaign. It
+    /// covers a restart and timeout extensions. The usual refusal counts from `heard_ns`.
     pub(super) promised_until_ns: u64,
     pub log: Log,
+    /// The commit index. It isn't stored: after a start, it begins at the snapshot's index.
     pub commit: u64,
-    /// The index of the last entry returned in `Effects::committed`.
+    /// The last index that was handed out in `Effects::committed` or is covered by an installed
+    /// snapshot. The driver may not have applied that entry yet.
     pub applied: u64,
+    /// The latest snapshot, which a leader sends to peers that need compacted entries.
     pub snapshot: Option<Snapshot>,
+    /// Whether the disk is too full for more entries. The node still votes, but takes no entries,
+    /// and leads only if it is the sole voter.
     pub is_full: bool,
+    /// Whether the process is shutting down, and so shouldn't campaign.
     pub is_leaving: bool,
+    /// Whether this node has lost synced data, or has run in two processes. It may have forgotten a
+    /// vote, so it must never take part under its id again.
     pub is_reverted: bool,
+    /// The highest commit index that a leader has sent with an `Append` or a snapshot. It may lie
+    /// beyond this node's log.
     pub leader_commit: Option<u64>,
     pub history: History,
-    /// The latest time that any call has brought. No stored time is later, but a caller's time may be earlier.
+    /// The latest time that any call has brought. No stored time is later, but a caller's time may
+    /// be earlier.
     pub now_ns: u64,
     pub setbacks: Setbacks,
     pub saves: Saves,
     pub timer: ElectionTimer,
+    /// The hard state that was last handed to the driver for writing.
     saved_hard: HardState,
+    /// The number of the save that contains it, or 0 if it was read from disk.
     hard_save: u64,
+    /// The first index that hasn't been handed to the driver for writing.
     unsaved_from: u64,
+    /// A snapshot that has replaced the log, and goes into the next save.
     installed: Option<Snapshot>,
+    /// The messages for the next `Effects::now`.
     now: Vec<Message>,
+    /// The messages that must wait until all changes so far are synced.
     after: Vec<Message>,
 }
 
@@ -98,6 +138,11 @@ impl NodeState {
         timing: Timing,
         windows: Windows,
     ) -> Result<Self, String> {
+        debug_assert!(
+            timing.confirmed_for_ns < timing.refusal_ns
+                && timing.refusal_ns <= timing.election_min_ns,
+            "leader lease < vote refusal <= election timeout"
+        );
         let base = restored.snapshot.clone().unwrap_or_default();
         let mut node = NodeState {
             node_id,
@@ -128,17 +173,16 @@ impl NodeState {
             now: Vec::new(),
             after: Vec::new(),
         };
-        restored
-            .entries
-            .into_iter()
-            .try_for_each(|entry| node.try_append(entry))?;
+        for entry in restored.entries {
+            node.try_append(entry)?;
+        }
         node.saves.stable_index = node.log.last_index();
         node.unsaved_from = node
             .log
             .last_index()
             .checked_add(1)
             .ok_or("the log has used up all indexes")?;
-        // A node with a log may have promised the longest extra just before it stopped.
+        // A node with a log may have promised the longest timeout extension just before it stopped.
         if node.log.last_index() > 0 {
             node.promised_until_ns += timing.extra_max_ns;
             node.timer.postpone(now_ns, timing.extra_max_ns);
@@ -146,6 +190,7 @@ impl NodeState {
         Ok(node)
     }
 
+    /// The latest configuration in the log, even if it isn't committed yet.
     pub fn configuration(&self) -> &Configuration {
         self.history.now()
     }
@@ -167,6 +212,7 @@ impl NodeState {
             .filter(|&voter| voter != self.node_id)
     }
 
+    /// All entries up to this index are synced to this node's disk.
     pub fn stable_index(&self) -> u64 {
         self.saves.stable_index
     }
@@ -183,18 +229,21 @@ impl NodeState {
         self.is_voter() && !(self.is_full || self.is_leaving || self.is_reverted)
     }
 
+    /// Whether the last save of the term and vote is still on its way to the disk.
     pub fn is_saving_vote(&self) -> bool {
         self.saves.done < self.hard_save
     }
 
-    pub(super) fn is_election_due(&mut self) -> bool {
+    /// Return whether to campaign now. If the timer has expired but this node must wait, set it
+    /// again.
+    pub(super) fn poll_election_timer(&mut self) -> bool {
         if !self.is_voter() {
             return false;
         }
         let is_fit = self.may_campaign() && !self.sync_hangs() && !self.is_saving_vote();
-        let stays_out = self.setbacks.stays_out(self.heard_ns, self.now_ns)
+        let must_wait = self.setbacks.is_backing_off(self.heard_ns, self.now_ns)
             || self.now_ns < self.promised_until_ns;
-        self.timer.expire(self.now_ns, is_fit && !stays_out)
+        self.timer.expire(self.now_ns, is_fit && !must_wait)
     }
 
     pub fn sync_hangs(&self) -> bool {
@@ -209,7 +258,8 @@ impl NodeState {
     }
 
     fn try_append(&mut self, entry: Entry) -> Result<(), String> {
-        let (index, configuration) = (entry.index, changed(self.configuration(), &entry));
+        let index = entry.index;
+        let configuration = changed(self.configuration(), &entry);
         self.log.append(entry)?;
         if let Some(configuration) = configuration? {
             self.history.push(index, configuration);
@@ -217,6 +267,8 @@ impl NodeState {
         Ok(())
     }
 
+    /// Drop the entries from `index` on, which conflict with the leader's, and undo their
+    /// membership changes.
     pub(super) fn replace_from(&mut self, index: u64) {
         assert!(
             index > self.commit,
@@ -229,15 +281,26 @@ impl NodeState {
     }
 
     pub(super) fn commit_to(&mut self, index: u64) {
+        debug_assert!(
+            index <= self.log.last_index(),
+            "only entries in the log are committed"
+        );
         self.commit = self.commit.max(index);
     }
 
+    /// Replace the whole log with a snapshot.
     pub(super) fn restore(&mut self, snapshot: Snapshot) {
+        debug_assert!(
+            snapshot.index >= self.commit,
+            "the commit index never decreases"
+        );
         self.log = Log::new(&snapshot);
         self.history = History::new(snapshot.index, snapshot.configuration.clone());
-        (self.commit, self.applied, self.unsaved_from) =
-            (snapshot.index, snapshot.index, snapshot.index + 1);
-        (self.snapshot, self.installed) = (Some(snapshot.clone()), Some(snapshot));
+        self.commit = snapshot.index;
+        self.applied = snapshot.index;
+        self.unsaved_from = snapshot.index + 1;
+        self.snapshot = Some(snapshot.clone());
+        self.installed = Some(snapshot);
     }
 
     pub(super) fn compact(&mut self, index: u64, trailing: u64) -> Snapshot {
@@ -292,11 +355,10 @@ impl NodeState {
 
     pub(super) fn send_message(&mut self, message: Message, is_after_sync: bool) {
         if is_after_sync {
-            &mut self.after
+            self.after.push(message);
         } else {
-            &mut self.now
+            self.now.push(message);
         }
-        .push(message);
     }
 
     pub fn has_output(&self) -> bool {
@@ -319,10 +381,12 @@ impl NodeState {
         if changed_hard.is_some() {
             self.hard_save = save.number;
         }
-        (self.saved_hard, self.unsaved_from) = (hard, self.log.last_index() + 1);
+        self.saved_hard = hard;
+        self.unsaved_from = self.log.last_index() + 1;
         Some(save)
     }
 
+    /// Return the pending effects, with the committed entries up to `committed_to`.
     pub(super) fn take_effects(&mut self, committed_to: u64) -> Effects {
         let mut effects = Effects {
             save: self.take_save(),
@@ -333,16 +397,31 @@ impl NodeState {
             effects.after = self.saves.given;
             let is_synced = self.saves.done == self.saves.given;
             if is_synced {
-                &mut effects.now
+                effects.now.append(&mut self.after);
             } else {
-                &mut effects.after_sync
+                effects.after_sync.append(&mut self.after);
             }
-            .append(&mut self.after);
         }
         if committed_to > self.applied {
             effects.committed = self.log.slice(self.applied + 1, committed_to).to_vec();
             self.applied = committed_to;
         }
+        self.check_invariants();
         effects
+    }
+
+    fn check_invariants(&self) {
+        debug_assert!(
+            self.log.base_index() <= self.applied,
+            "only applied entries are compacted"
+        );
+        debug_assert!(
+            self.applied <= self.commit && self.commit <= self.log.last_index(),
+            "applied index <= commit index <= last index"
+        );
+        debug_assert!(
+            self.stable_index() <= self.log.last_index(),
+            "truncated entries don't count as synced"
+        );
     }
 }

@@ -1,4 +1,8 @@
 //! The clusters that a recovered cluster has replaced.
+//!
+//! After a quorum is lost for good, `recover` creates a *successor* with a new cluster id from one
+//! node's data. Nodes store this record and exchange it in handshakes, so that returning nodes of a
+//! predecessor stop.
 
 use crate::fields::Fields;
 use crate::formats_gen::{CLUSTER_ID_BYTES, REPLACED_MAX};
@@ -8,6 +12,7 @@ type ClusterId = [u8; CLUSTER_ID_BYTES];
 /// The predecessors of one cluster. The default is the record of a cluster that has none.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Succession {
+    /// The successor. The record says nothing about a node of any other cluster.
     pub cluster_id: ClusterId,
     /// The predecessors whose nodes must stop, because a successor is in use.
     pub ousted: Vec<ClusterId>,
@@ -25,8 +30,8 @@ impl Succession {
         }
     }
 
-    /// Return the record of a cluster that is recovered from a node with this record. The oldest predecessors are
-    /// forgotten, because the list must fit into a handshake frame.
+    /// Return the record of a cluster that is recovered from a node with this record. The oldest
+    /// predecessors are forgotten, because the list must fit into a handshake frame.
     pub fn followed_by(mut self, replaced: ClusterId, successor: ClusterId) -> Self {
         self.pending.push(replaced);
         self.pending
@@ -39,8 +44,8 @@ impl Succession {
         }
     }
 
-    /// Return what a stored record says about a node's cluster. An interrupted `recover` leaves the record of a
-    /// successor that was never created.
+    /// Return what a stored record says about a node's cluster. An interrupted `recover` leaves the
+    /// record of a successor that was never created.
     pub fn of_cluster(mut self, cluster_id: &[u8]) -> Self {
         if self.cluster_id == cluster_id {
             return self;

@@ -1,39 +1,82 @@
-//! Raft timing parameters and flow control limits. `raft/timing.py` describes each of them.
+//! Raft's timing parameters and flow control limits.
 
 use ticketing_table::table::MS;
 
+/// Raft's durations. The leader lease assumes that all nodes of a cluster use the same ones.
+///
+/// # Invariants
+///
+/// `confirmed_for_ns < refusal_ns <= election_min_ns`. Otherwise, a leader could still answer
+/// clients after another node has been elected. The gap between the first two is the allowance for
+/// clock drift.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
+    /// The interval between heartbeat rounds.
     pub heartbeat_ns: u64,
+    /// The shortest election timeout.
     pub election_min_ns: u64,
+    /// The range of the random jitter that is added to `election_min_ns`.
     pub election_span_ns: u64,
+    /// Replaces that jitter once the connection to the leader is lost. The remaining node with the
+    /// lowest slot adds a tenth of this span, and the others add one to two spans.
     pub gone_span_ns: u64,
+    /// How long a candidate waits before it tries again. With its jitter, the delay doubles with
+    /// each attempt, until the normal election timeout takes over.
     pub retry_min_ns: u64,
+    /// The range of the random jitter that is added to `retry_min_ns`.
     pub retry_span_ns: u64,
-    /// This must exceed `confirmed_for_ns`, and be at most `election_min_ns`. Otherwise, a leader could still
-    /// answer clients after another node has been elected.
+    /// How long a node refuses votes and pre-votes after it has started or heard from a leader,
+    /// without the timeout extension. A leader also counts a peer as active for this long after a
+    /// reply.
     pub refusal_ns: u64,
+    /// The length of the leader lease without the timeout extension. It counts from the sending of
+    /// a round that a quorum then acknowledges.
     pub confirmed_for_ns: u64,
-    /// A node's round trip to a majority is its *extra* if it takes longer than this, up to `extra_max_ns`. See
-    /// "Followers wait longer while all links are slow" in docs/internals/reasons.md.
+    /// If a node's round trip to a quorum exceeds this, the round trip is its *timeout extension*.
+    /// That lengthens its election timeout, its vote refusal and its support for the leader lease
+    /// alike.
     pub slow_links_ns: u64,
+    /// The longest timeout extension. A node that starts with a log assumes it has promised this.
     pub extra_max_ns: u64,
+    /// A leader steps down this long after it sent the last round that a quorum has acknowledged.
     pub step_down_ns: u64,
+    /// A save is overdue after this time. A node with an overdue save lets its election timeouts
+    /// pass.
     pub sync_hangs_ns: u64,
+    /// A leader with an overdue save steps down if the followers have committed without it, and the
+    /// save has taken this many times as long as the slowest recent commit. A save may wait for
+    /// several others, so the factor must exceed 2.
     pub sync_lag_factor: u64,
+    /// A leader steps down if a save takes this long, however slow the other disks are.
     pub sync_dead_ns: u64,
+    /// The longest grace period that an election or a leadership transfer allows for slow disks.
     pub patience_max_ns: u64,
+    /// A gap this long between two calls means that the process has stalled, so the leader's
+    /// messages may be waiting unread.
     pub stall_ns: u64,
+    /// The timeout for each phase of a leadership transfer: the target catches up, and is elected.
     pub transfer_ns: u64,
+    /// How long a live peer may receive nothing of a snapshot before the leader tries again.
     pub snapshot_again_ns: u64,
+    /// How long a voter must be silent before a learner replaces it.
     pub replace_ns: u64,
+    /// A peer that answers heartbeats is *cut off* if none of the entries sent to it arrive for
+    /// this long.
     pub delivery_ns: u64,
+    /// The round trips that are added to that limit, because TCP starts a large write slowly.
     pub delivery_round_trips: u64,
+    /// Takes the place of `delivery_ns` for a peer that needs a snapshot.
     pub snapshot_delivery_ns: u64,
+    /// How long a leader stays while replies arrive, but too late to give it the leader lease.
     pub late_for_ns: u64,
+    /// The first campaign back-off of a node that has stepped down because it couldn't serve.
     pub stay_out_ns: u64,
+    /// The campaign back-off doubles each time that the node steps down, up to this limit.
     pub stay_out_max_ns: u64,
+    /// How long after stepping down a node forgets its campaign back-off.
     pub setback_ns: u64,
+    /// How long after its election a leader that can't serve steps down, even if other leaders did
+    /// no better.
     pub tenure_ns: u64,
 }
 
@@ -71,12 +114,19 @@ impl Default for Timing {
     }
 }
 
+/// Flow control: limits on what a leader sends and proposes. Sizes are those of `Entry::size`.
 #[derive(Clone, Copy, Debug)]
 pub struct Windows {
+    /// The largest size of the entries in one `Append`. A single entry may exceed it.
     pub append_bytes: usize,
+    /// The most appends with entries that may be in flight to one peer.
     pub messages: usize,
+    /// A peer gets no more entries while this many bytes are in flight to it.
     pub bytes: usize,
+    /// Proposals pause while this many entries of the leader's term aren't on its own disk. A
+    /// cluster node raises the default with `cluster::proposals::widened`.
     pub unsynced_entries: u64,
+    /// Proposals pause while the uncommitted entries exceed this size.
     pub uncommitted_bytes: usize,
 }
 
