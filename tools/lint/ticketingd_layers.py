@@ -41,11 +41,17 @@ _DEPTHS = {
 _GROUP = re.compile(r"([\w:]+::)\{([^{}]*)\}")
 
 
+def _expand_group(group: re.Match[str]) -> str:
+    """Turn `a::{b, c}` into `a::b,a::c`."""
+    prefix, names = group.groups()
+    return ",".join(prefix + name.strip() for name in names.split(","))
+
+
 def _paths(text: str, module: list[str]) -> Iterator[list[str]]:
     """Yield each path that a module's text names, starting at the crate's root."""
     code = re.sub(r"^\s*//.*", "", text, flags=re.MULTILINE)
     while _GROUP.search(code):
-        code = _GROUP.sub(lambda it: ",".join(it[1] + x.strip() for x in it[2].split(",")), code)
+        code = _GROUP.sub(_expand_group, code)
     inside = module
     for line in code.splitlines():
         if inline := re.match(r"(?:pub\S* )?mod (\w+) \{$", line):

@@ -1,4 +1,5 @@
-//! What must hold for any input to the admin port. The fuzz target `admin` and `tests/hostile.rs` share this check.
+//! What must hold for any input to the admin port. The fuzz target `admin` and `tests/hostile.rs`
+//! share this check.
 
 #[path = "stored/peak.rs"]
 mod peak;
@@ -37,9 +38,14 @@ pub fn admin(input: &[u8]) -> Option<u16> {
     let sent = response.unsent().to_vec();
     response.advance(sent.len());
     assert!(response.unsent().is_empty());
-    let head =
-        std::str::from_utf8(&sent[..sent.windows(4).position(|it| it == b"\r\n\r\n").unwrap() + 4])
-            .unwrap();
+    let head = std::str::from_utf8(
+        &sent[..sent
+            .windows(4)
+            .position(|window| window == b"\r\n\r\n")
+            .unwrap()
+            + 4],
+    )
+    .unwrap();
     assert!(head.contains(&format!(
         "\r\nContent-Length: {}\r\n",
         sent.len() - head.len()
@@ -55,7 +61,8 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
     let secrets = Vec::from_iter(
         (control >= 0x80).then(|| Secret::new("fuzzer", SECRET.as_bytes()).unwrap()),
     );
-    let (guard, mut reader) = (Guard::new(&secrets, "machine"), Reader::default());
+    let guard = Guard::new(&secrets, "machine");
+    let mut reader = Reader::default();
     let peer = Peer {
         address: "peer".into(),
         certified_name: None,
@@ -71,7 +78,10 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
     match parts.find_map(|part| reader.feed(part, &guard, &peer).transpose())? {
         Ok(request) => {
             assert!(
-                secrets.is_empty() || data.windows(SECRET.len()).any(|it| it == SECRET.as_bytes())
+                secrets.is_empty()
+                    || data
+                        .windows(SECRET.len())
+                        .any(|window| window == SECRET.as_bytes())
             );
             Some(call(request, log))
         }
@@ -85,7 +95,8 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
 fn call(request: Request, log: Logger) -> Response {
     let mut core = MemoryDispatcher::new(Limits::default(), Vec::new(), log.clone(), 0, 0);
     add_client(&mut core);
-    let (mut call, is_stop_asked) = (Call::new(request), &mut false);
+    let mut call = Call::new(request);
+    let is_stop_asked = &mut false;
     for _ in 0..STEPS_MAX {
         core.end_turn(0);
         let mut host = Host {
@@ -103,10 +114,12 @@ fn call(request: Request, log: Logger) -> Response {
     panic!("the call doesn't end");
 }
 
-/// Connect a client that holds the keys `a` and `b` with the tokens 1 and 2, and waits for `a` again.
+/// Connect a client that holds the keys `a` and `b` with the tokens 1 and 2, and waits for `a`
+/// again.
 fn add_client(core: &mut MemoryDispatcher<()>) {
     let handle = core.open((), "peer".into(), "tcp", Default::default(), 0);
-    let (start, label) = ([&[5][..], &[7; 28]].concat(), b"x");
+    let start = [&[5][..], &[7; 28]].concat();
+    let label = b"x";
     let covered = [
         MAC_CONTEXT_CLIENT,
         core.connections[handle].output().1,

@@ -22,8 +22,8 @@ pub const NEXT: &[u8] = b"NEXT";
 
 /// Send bytes on a new connection, and return whether the server welcomed it.
 ///
-/// The first byte sets the size of each read. If its top bit is set, the hello gets the right MAC, so
-/// that the fuzzer reaches the code behind the handshake.
+/// The first byte sets the size of each read. If its top bit is set, the hello gets the right MAC,
+/// so that the fuzzer reaches the code behind the handshake.
 pub fn handshake(input: &[u8]) -> bool {
     let Some((&control, data)) = input.split_first() else {
         return false;
@@ -72,15 +72,11 @@ pub fn handshake(input: &[u8]) -> bool {
     ));
     assert!(dispatcher.handshakes.is_empty() && dispatcher.table().connections.is_empty());
 
-    let (mut output, mut ops) = (
-        &dispatcher.connections[handle].output().1[GREETING_BYTES..],
-        Vec::new(),
-    );
+    let mut output = &dispatcher.connections[handle].output().1[GREETING_BYTES..];
+    let mut ops = Vec::new();
     while let Some((&[op, high, low], rest)) = output.split_first_chunk() {
-        let (length, (least, most)) = (
-            usize::from(u16::from_be_bytes([high, low])),
-            server_body_bytes(op).unwrap(),
-        );
+        let length = usize::from(u16::from_be_bytes([high, low]));
+        let (least, most) = server_body_bytes(op).unwrap();
         assert!((least..=most).contains(&length));
         output = &rest[length..];
         ops.push(op);
@@ -102,7 +98,7 @@ pub fn http(data: &[u8]) -> bool {
         return false;
     };
     assert_eq!(
-        ticketingd::http::parse(&[data, b"more"].concat()).map(|it| it.page),
+        ticketingd::http::parse(&[data, b"more"].concat()).map(|request| request.page),
         Some(request.page)
     );
     true
@@ -110,9 +106,9 @@ pub fn http(data: &[u8]) -> bool {
 
 /// Judge a client's certificates, and return whether the client is admitted.
 ///
-/// The first byte is the number of certificates in the CA file. Those follow, and then the client's, all in
-/// DER format and separated by `NEXT`. A fuzzer can't forge a signature, so it reaches the rules for CAs by
-/// changing the CA file. The input is also read as a PEM file.
+/// The first byte is the number of certificates in the CA file. Those follow, and then the
+/// client's, all in DER format and separated by `NEXT`. A fuzzer can't forge a signature, so it
+/// reaches the rules for CAs by changing the CA file. The input is also read as a PEM file.
 pub fn certificates(input: &[u8]) -> bool {
     assert!(pem::certificates(input).map_or(true, |found| !found.is_empty()));
     _ = pem::key(input);
@@ -120,7 +116,7 @@ pub fn certificates(input: &[u8]) -> bool {
         return false;
     };
     let mut parts = Vec::new();
-    while let Some(end) = rest.windows(NEXT.len()).position(|it| it == NEXT) {
+    while let Some(end) = rest.windows(NEXT.len()).position(|window| window == NEXT) {
         parts.push(CertificateDer::from(&rest[..end]));
         rest = &rest[end + NEXT.len()..];
     }
@@ -128,13 +124,16 @@ pub fn certificates(input: &[u8]) -> bool {
     let Some((file, [client, sent @ ..])) = parts.split_at_checked(count.into()) else {
         return false;
     };
-    let trusted = Vec::from_iter(file.iter().filter_map(|it| Certificate::parse_trusted(it)));
+    let trusted = Vec::from_iter(
+        file.iter()
+            .filter_map(|der| Certificate::parse_trusted(der)),
+    );
     let parsed = Certificate::parse(client);
     let start = trusted
         .iter()
         .take(1)
         .chain(&parsed)
-        .map(|it| it.not_before)
+        .map(|certificate| certificate.not_before)
         .max();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(start.unwrap_or(0) + 3_600));
     #[allow(deprecated)]
@@ -149,10 +148,12 @@ pub fn certificates(input: &[u8]) -> bool {
         );
         return false;
     }
-    assert!(parsed.is_some_and(|it| (it.not_before..=it.not_after).contains(&now.as_secs())));
+    assert!(parsed.is_some_and(
+        |certificate| (certificate.not_before..=certificate.not_after).contains(&now.as_secs())
+    ));
     let mut forged = client.to_vec();
     *forged.last_mut().unwrap() ^= 1;
-    let is_forged_listed = file.iter().any(|it| it.starts_with(&forged));
+    let is_forged_listed = file.iter().any(|der| der.starts_with(&forged));
     let is_forged_admitted = clients
         .verify_client_cert(&forged.into(), sent, now)
         .is_ok();

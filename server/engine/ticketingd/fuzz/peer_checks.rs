@@ -1,4 +1,5 @@
-//! What must hold for any input on the peer port. The fuzz target and `tests/hostile.rs` share these checks.
+//! What must hold for any input on the peer port. The fuzz target and `tests/hostile.rs` share
+//! these checks.
 
 use ring::hmac;
 use ticketing_node::formats_gen::*;
@@ -19,24 +20,22 @@ const OPENING: Opening = Opening {
 
 /// Return the handshake of the node in slot 4 of 5, which has been dialled.
 fn listener() -> Handshake {
-    let (cluster_id, client_address, console_address, extras, serves_version_3) =
-        Default::default();
     let hello = PeerHello {
         node_id: 1,
         slot: 4,
-        cluster_id,
+        cluster_id: Vec::new(),
         is_empty: true,
-        client_address,
+        client_address: Default::default(),
         versions: (1, 2),
-        extras,
+        extras: None,
     };
     let own = Card {
         hello,
         run: 1,
         slots: 5,
         wanted_slot: ANY_SLOT,
-        console_address,
-        serves_version_3,
+        console_address: Vec::new(),
+        serves_version_3: None,
         protection: None,
     };
     Handshake::new(OPENING, own, vec![SECRET.into()])
@@ -59,15 +58,17 @@ pub fn encode(decoded: &Decoded) -> Vec<u8> {
 
 /// Read bytes as a stranger's and as a peer's, and return the number of frames.
 ///
-/// The first byte sets the size of each read. If its top bit is set, the rest is the kind and the body of one
-/// frame, which gets the right length and CRC.
+/// The first byte sets the size of each read. If its top bit is set, the rest is the kind and the
+/// body of one frame, which gets the right length and CRC.
 pub fn frames(input: &[u8]) -> usize {
     let stream = match input {
         [0x80..=0xFF, kind, body @ ..] => frames::frame(*kind, &[body]),
         [_, stream @ ..] => stream.into(),
         [] => return 0,
     };
-    let (mut reader, mut stranger, mut count) = (FrameReader::default(), listener(), 0);
+    let mut reader = FrameReader::default();
+    let mut stranger = listener();
+    let mut count = 0;
     reader.bytes_max = FRAME_BYTES_MAX;
     for part in stream.chunks(1 + usize::from(input[0] & 0x7F)) {
         reader.feed(part);
@@ -109,7 +110,8 @@ fn check_frame(frame: Frame, stranger: &mut Handshake) {
     }
 }
 
-/// Present bytes as the card of a dialer that knows the secret, and return whether the dialer is admitted.
+/// Present bytes as the card of a dialer that knows the secret, and return whether the dialer is
+/// admitted.
 pub fn card(card: &[u8]) -> bool {
     let is_admitted = card_on(CHANNEL_BULK, card);
     assert_eq!(
@@ -121,7 +123,8 @@ pub fn card(card: &[u8]) -> bool {
 }
 
 fn card_on(channel: u8, card: &[u8]) -> bool {
-    let (mut listener, opening) = (listener(), Opening { channel, ..OPENING }.encode());
+    let mut listener = listener();
+    let opening = Opening { channel, ..OPENING }.encode();
     let answer = listener
         .receive(Frame {
             kind: FRAME_HELLO,
@@ -150,7 +153,8 @@ fn card_on(channel: u8, card: &[u8]) -> bool {
         if let Some(address) = relayed_client(&peer, Some(&peer), PROTECTION_TLS) {
             assert_eq!(peer.protection, Some(PROTECTION_TLS));
             assert!(
-                address.is_ascii() && !address.contains(|it: char| it.is_control() || it == ' '),
+                address.is_ascii()
+                    && !address.contains(|letter: char| letter.is_control() || letter == ' '),
                 "{address:?}"
             );
         }

@@ -1,4 +1,5 @@
-//! What administration, the console, `/status` and the metrics may know of the server, and ask it to do.
+//! What administration, the console, `/status` and the metrics may know of the server, and ask it
+//! to do.
 
 use std::sync::mpsc::Receiver;
 
@@ -40,8 +41,8 @@ pub trait Backend {
 
     /// Name a node that has never connected, or return None from `wait_ns` after the start on.
     ///
-    /// If this node has moved, the other node may still find the old address in DNS. The two then can't form a
-    /// majority, although both reach the leader.
+    /// If this node has moved, the other node may still find the old address in DNS. The two then
+    /// can't form a majority, although both reach the leader.
     fn awaited_peer(&self, _wait_ns: u64, _now: u64) -> Option<String> {
         None
     }
@@ -68,7 +69,8 @@ pub trait Backend {
         LogIndexes::default()
     }
 
-    /// Start transferring leadership, by default to the most up-to-date voter. Return whether it started.
+    /// Start transferring leadership, by default to the most up-to-date voter. Return whether it
+    /// started.
     fn transfer(&mut self, _slot: Option<u8>, _now: u64) -> bool {
         false
     }
@@ -144,7 +146,7 @@ pub struct NodeReport<'a> {
     pub counts: &'a NodeCounts,
     pub redirects: &'a Redirects,
     /// How much the log may grow before it reaches its limit or fills the disk.
-    pub log_room_bytes: u64,
+    pub log_free_bytes: u64,
     /// How long a write took, if the disk is slow.
     pub slow_sync_ns: Option<u64>,
     /// By slot.
@@ -184,21 +186,19 @@ pub struct NodeCounts {
     /// The size of the log on disk, as of a few seconds ago.
     pub wal_bytes: u64,
     /// The free disk space that no snapshot needs, as of the same time.
-    pub disk_room_bytes: usize,
+    pub disk_free_bytes: usize,
 }
 
 impl NodeCounts {
-    pub fn new(wal_bytes: u64, disk_room_bytes: usize) -> Self {
-        let (fsyncs, snapshots) = (
-            Durations::new(&FSYNC_BOUNDS_US, US),
-            Durations::new(&SNAPSHOT_BOUNDS_MS, MS),
-        );
+    pub fn new(wal_bytes: u64, disk_free_bytes: usize) -> Self {
+        let fsyncs = Durations::new(&FSYNC_BOUNDS_US, US);
+        let snapshots = Durations::new(&SNAPSHOT_BOUNDS_MS, MS);
         NodeCounts {
             fsyncs,
             snapshots,
             leader_changes: 0,
             wal_bytes,
-            disk_room_bytes,
+            disk_free_bytes,
         }
     }
 }

@@ -15,7 +15,8 @@ use crate::{joined, VERSION};
 /// Write the ready file and the banner.
 pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {
     let [listen, http_listen, admin_listen] = server.addresses();
-    let (mode, peers) = (settings.mode(), server.peer_addresses.clone());
+    let mode = settings.mode();
+    let peers = server.peer_addresses.clone();
     let is_new = server.core.node().is_some_and(|node| node.is_new);
     let url = match listen
         .iter()
@@ -169,8 +170,8 @@ fn describe_mode(settings: &Settings, is_new: bool) -> String {
         return format!("memory: a restart forgets tickets and queues; {grants}");
     };
     let (mode, newcomer) = match &settings.cluster {
-        Some(it) => (
-            format!("cluster: slot {} of {}", it.slot, it.peers.len()),
+        Some(cluster) => (
+            format!("cluster: slot {} of {}", cluster.slot, cluster.peers.len()),
             "if all nodes are empty, their new cluster",
         ),
         None => ("durable: a restart forgets nothing".into(), "the server"),

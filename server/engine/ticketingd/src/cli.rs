@@ -24,7 +24,8 @@ use crate::settings::{self, Settings};
 use crate::{admin_cli, certificates, environment, joined, VERSION};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long the server may replay its log before it says that it is ready. Clients can connect meanwhile.
+/// How long the server may replay its log before it says that it is ready. Clients can connect
+/// meanwhile.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long admin calls may go on after the last client has left.
 const ADMIN_STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -92,8 +93,9 @@ fn print(text: &str) -> Result<(), Failure> {
 }
 
 fn run() -> Result<(), Failure> {
-    let (mut words, mut given, mut action) =
-        (lexopt::Parser::from_env(), Given::default(), Action::Serve);
+    let mut words = lexopt::Parser::from_env();
+    let mut given = Given::default();
+    let mut action = Action::Serve;
     while let Some(word) = words.next()? {
         match word {
             Arg::Long("help") | Arg::Short('h') => return print(&help()),
@@ -137,11 +139,15 @@ fn run() -> Result<(), Failure> {
         return health(&given);
     }
     given.warnings = environment::check_service(&given)?;
-    let slips = given.warnings.clone();
+    let mistakes = given.warnings.clone();
     let loaded = given
         .add_variables(std::env::vars_os())
         .and_then(|()| Settings::load(&given));
-    start(&given, loaded.map_err(|error| error.after(slips))?, action)
+    start(
+        &given,
+        loaded.map_err(|error| error.after(mistakes))?,
+        action,
+    )
 }
 
 fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failure> {
@@ -210,7 +216,8 @@ fn check(settings: &Settings, log: Logger) -> Result<(), Failure> {
     print("ticketingd would start")
 }
 
-/// Load the TLS files by the rules of a reload, which are stricter than a start's. `settings` has read all other files.
+/// Load the TLS files by the rules of a reload, which are stricter than a start's. `settings` has
+/// read all other files.
 fn check_files(settings: &Settings) -> Result<(), Failure> {
     let of_peers = settings.cluster.iter().flat_map(|cluster| &cluster.tls);
     for files in settings
@@ -231,17 +238,17 @@ fn log_tls_warnings(log: &Logger, settings: &Settings) {
 }
 
 fn help() -> String {
-    let entries = SETTINGS.iter().map(|it| {
-        let default = if it.default.is_empty() {
+    let entries = SETTINGS.iter().map(|setting| {
+        let default = if setting.default.is_empty() {
             String::new()
         } else {
-            format!(" (default {})", it.default)
+            format!(" (default {})", setting.default)
         };
         format!(
             "  --{} VALUE\n      {}\n      Value: {}{default}",
-            it.name,
-            it.about,
-            it.kind.takes()
+            setting.name,
+            setting.about,
+            setting.kind.takes()
         )
     });
     format!("{USAGE}\n{}", entries.collect::<Vec<_>>().join("\n"))
@@ -301,12 +308,13 @@ fn settings_text(given: &Given, settings: &Settings) -> String {
     )
 }
 
-/// Ask a running server for `/readyz`. An image without a shell or curl uses this as its health check.
+/// Ask a running server for `/readyz`. An image without a shell or curl uses this as its health
+/// check.
 fn health(given: &Given) -> Result<(), Failure> {
     let addresses = settings::http_listen(given)?;
     let Some(address) = addresses
         .first()
-        .filter(|it| !matches!(it, Address::Tcp(_, 0)))
+        .filter(|address| !matches!(address, Address::Tcp(_, 0)))
         .map(Address::reachable)
     else {
         return Err(Failure::Other(format!(

@@ -1,4 +1,5 @@
-//! Why the command fails. The class of a failure is its exit code, by which a supervisor decides whether to restart.
+//! Why the command fails. The class of a failure is its exit code, by which a supervisor decides
+//! whether to restart.
 
 use std::{fmt, io};
 
@@ -9,7 +10,8 @@ pub const EXIT_DISK: u8 = 5;
 /// `ENFILE` and `EMFILE`, on which Linux, macOS and the BSDs agree.
 const OUT_OF_DESCRIPTORS: [i32; 2] = [23, 24];
 
-/// A class, and a sentence for the operator. A `String` doesn't convert to a failure, so each caller must choose.
+/// A class, and a sentence for the operator. A `String` doesn't convert to a failure, so each
+/// caller must choose.
 #[derive(Debug, PartialEq)]
 pub enum Failure {
     Other(String),
@@ -24,7 +26,8 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// Return a failure of this class, unless its cause is a shortage, after which a restart may succeed.
+    /// Return a failure of this class, unless its cause is a shortage, after which a restart may
+    /// succeed.
     pub fn caused_by(cause: &io::Error, class: fn(String) -> Self, text: String) -> Self {
         match cause.get_ref() {
             Some(inner) if inner.is::<NoThread>() => Failure::Shortage(inner.to_string()),
@@ -75,7 +78,8 @@ pub fn lacks_descriptors(error: &io::Error) -> bool {
         .is_some_and(|number| OUT_OF_DESCRIPTORS.contains(&number))
 }
 
-/// The system has refused a thread. This travels inside an `io::Error`, because `EAGAIN` has other meanings too.
+/// The system has refused a thread. This travels inside an `io::Error`, because `EAGAIN` has other
+/// meanings too.
 #[derive(Debug)]
 pub struct NoThread(pub io::Error);
 

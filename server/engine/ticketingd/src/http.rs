@@ -1,4 +1,5 @@
-//! Parses HTTP requests, decides who may see keys or act, and encodes responses. A connection carries one request.
+//! Parses HTTP requests, decides who may see keys or act, and encodes responses. A connection
+//! carries one request.
 
 use ticketing_node::logger::readable;
 
@@ -27,7 +28,7 @@ pub enum Page {
     /// How long after its start a node waits for all its peers, in seconds.
     Readiness(u32),
     Metrics,
-    Guarded(Guarded, Asker),
+    Guarded(Guarded, GuardedRequest),
     /// The status line and the text of an error.
     Error(&'static str, &'static str),
     /// What is wrong with the query.
@@ -60,7 +61,7 @@ impl Guarded {
 
 /// The parts of a request for a guarded page.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Asker {
+pub struct GuardedRequest {
     pub path: String,
     pub query: String,
     pub host: Option<Vec<u8>>,
@@ -95,8 +96,14 @@ pub struct Guards {
 }
 
 impl Guards {
-    /// Return the name of an action's secret. `is_local` says whether the request was sent to a loopback address.
-    pub fn admit(&self, page: Guarded, asker: &Asker, is_local: bool) -> Result<&str, Denial> {
+    /// Return the name of an action's secret. `is_local` says whether the request was sent to a
+    /// loopback address.
+    pub fn admit(
+        &self,
+        page: Guarded,
+        request: &GuardedRequest,
+        is_local: bool,
+    ) -> Result<&str, Denial> {
         let Some(guard) = self
             .pages
             .as_ref()
@@ -108,56 +115,59 @@ impl Guards {
                 "The console"
             };
             let text = format!(
-                "{what} is off by default, because it shows keys. To turn it on, start the server with \
-                 --http-token-file or with --http-host localhost."
+                "{what} is off by default, because it shows keys. To turn it on, start the \
+                 server with --http-token-file or with --http-host localhost."
             );
             return deny("404 Not Found", &text, None);
         };
-        // An attacker may point a domain at this server. Requests from the attacker's page then carry that domain.
-        if let Some(host) = asker
+        // An attacker may point a domain at this server. Requests from the attacker's page then
+        // carry that domain.
+        if let Some(host) = request
             .host
             .as_ref()
             .filter(|host| !guard.is_known_host(host))
         {
             let text = format!(
-                "{} in the Host header is not a name of this server. Use localhost, this machine's name or an IP \
-                 address, or add the name with --http-host.",
+                "{} in the Host header is not a name of this server. Use localhost, this \
+                 machine's name or an IP address, or add the name with --http-host.",
                 readable(&host[..host.len().min(200)])
             );
             return deny("421 Misdirected Request", &text, Some("http_foreign_host"));
         }
         match page {
-            Guarded::Action(_) if !asker.has_right_method => {
+            Guarded::Action(_) if !request.has_right_method => {
                 deny(WRONG_METHOD.0, "Use POST.", None)
             }
-            _ if !asker.has_right_method => deny(WRONG_METHOD.0, WRONG_METHOD.1, None),
-            Guarded::Action(_) => self.admit_action(asker, is_local),
+            _ if !request.has_right_method => deny(WRONG_METHOD.0, WRONG_METHOD.1, None),
+            Guarded::Action(_) => self.admit_action(request, is_local),
             // The page has no data, and must load before it can ask for the token.
             Guarded::Asset(_) => Ok(""),
             Guarded::Status | Guarded::Query(_) => {
-                admit_reader(guard, asker, is_local).map(|()| "")
+                admit_reader(guard, request, is_local).map(|()| "")
             }
         }
     }
 
-    /// An action needs a secret even on loopback, because any page in a local browser can reach that.
-    fn admit_action(&self, asker: &Asker, is_local: bool) -> Result<&str, Denial> {
+    /// An action needs a secret even on loopback, because any page in a local browser can reach
+    /// that.
+    fn admit_action(&self, request: &GuardedRequest, is_local: bool) -> Result<&str, Denial> {
         if !is_local {
-            let text = "Actions from other machines need TLS, which this port doesn't offer. Put a proxy with TLS in \
-                        front of it on this machine, or use ticketingd admin.";
+            let text = "Actions from other machines need TLS, which this port doesn't offer. Put \
+                        a proxy with TLS in front of it on this machine, or use ticketingd admin.";
             return deny(FORBIDDEN, text, None);
         }
         match self.console.as_ref().map_or(Ok(None), |guard| {
-            guard.admit(asker.authorization.as_deref())
+            guard.admit(request.authorization.as_deref())
         }) {
             Ok(None) => deny(
                 FORBIDDEN,
                 &format!("Actions are off. To turn them on, {ACTIONS_OFF}."),
                 None,
             ),
-            _ if !asker.is_same_origin => {
-                let text = "Actions must come from the console itself, not from another site. If there is a proxy in \
-                            between, it must pass on the Host header with the port.";
+            _ if !request.is_same_origin => {
+                let text = "Actions must come from the console itself, not from another site. If \
+                            there is a proxy in between, it must pass on the Host header with the \
+                            port.";
                 deny(FORBIDDEN, text, Some("http_foreign_origin"))
             }
             Ok(Some(name)) => Ok(name),
@@ -169,17 +179,18 @@ impl Guards {
     }
 }
 
-fn admit_reader(guard: &Guard, asker: &Asker, is_local: bool) -> Result<(), Denial> {
-    match guard.admit(asker.authorization.as_deref()) {
-        Ok(None) if !is_local || asker.is_forwarded => {
-            let text = "Only this machine can see keys and clients. To allow others, such as the host of a container, \
-                        start the server with --http-token-file.";
+fn admit_reader(guard: &Guard, request: &GuardedRequest, is_local: bool) -> Result<(), Denial> {
+    match guard.admit(request.authorization.as_deref()) {
+        Ok(None) if !is_local || request.is_forwarded => {
+            let text = "Only this machine can see keys and clients. To allow others, such as the \
+                        host of a container, start the server with --http-token-file.";
             deny(FORBIDDEN, text, None)
         }
         Ok(_) => Ok(()),
         Err(_) => {
             let text =
-                "This page needs the header 'Authorization: Bearer TOKEN', with the token from --http-token-file.";
+                "This page needs the header 'Authorization: Bearer TOKEN', with the token from \
+                 --http-token-file.";
             deny(UNAUTHORIZED, text, Some("http_unauthorized"))
         }
     }
@@ -214,8 +225,8 @@ fn route(head: &httparse::Request) -> Page {
     let all = |name| {
         head.headers
             .iter()
-            .filter(move |it| it.name.eq_ignore_ascii_case(name))
-            .map(|it| it.value)
+            .filter(move |header| header.name.eq_ignore_ascii_case(name))
+            .map(|header| header.value)
     };
     if all("transfer-encoding").next().is_some()
         || all("content-length").any(|length| length != b"0")
@@ -246,8 +257,8 @@ fn route(head: &httparse::Request) -> Page {
             let host = all("host").next();
             let origin = all("origin")
                 .next_back()
-                .and_then(|it| std::str::from_utf8(it).ok()?.split_once("://"));
-            let asker = Asker {
+                .and_then(|origin| std::str::from_utf8(origin).ok()?.split_once("://"));
+            let request = GuardedRequest {
                 path: path.into(),
                 query: query.into(),
                 host: host.map(Vec::from),
@@ -260,7 +271,7 @@ fn route(head: &httparse::Request) -> Page {
                     is_reading
                 },
             };
-            Page::Guarded(page, asker)
+            Page::Guarded(page, request)
         }
     }
 }
@@ -290,8 +301,9 @@ impl Request {
         let challenge = (status == UNAUTHORIZED)
             .then(|| format!("WWW-Authenticate: Bearer realm=\"{realm}\"\r\n"));
         let head = format!(
-            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nAllow: {methods}\r\n{}{headers}\
-             Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\n\
+            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n\
+             Allow: {methods}\r\n{}{headers}Cache-Control: no-store\r\n\
+             X-Content-Type-Options: nosniff\r\nReferrer-Policy: no-referrer\r\n\
              Connection: close\r\n\r\n",
             text.len() + end.len(),
             challenge.unwrap_or_default()

@@ -1,10 +1,12 @@
-//! A Ticketing server that behaves like `ticketing-server`, the reference. It leaves the locking rules to
-//! the crate `ticketing-table`, and the rules for clients and the log to `ticketing-node`.
+//! A Ticketing server that behaves like `ticketing-server`, the reference. It leaves the locking
+//! rules to the crate `ticketing-table`, and the rules for clients and the log to `ticketing-node`.
 //!
-//! `admin`, `console`, `http` and `metrics` do no I/O. They see the server as a `backend::Backend`, and
-//! `driver` connects everything to sockets and files. `tools/lint/ticketingd_layers.py` lists which module may import which.
+//! `admin`, `console`, `http` and `metrics` do no I/O. They see the server as a `backend::Backend`,
+//! and `driver` connects everything to sockets and files. `tools/lint/ticketingd_layers.py` lists
+//! which module may import which.
 
-// The only exceptions are four calls into the C library, in `driver/os/memory.rs` and `driver/os/system.rs`.
+// The only exceptions are four calls into the C library, in `driver/os/memory.rs` and
+// `driver/os/system.rs`.
 #![deny(unsafe_code)]
 
 pub mod admin;

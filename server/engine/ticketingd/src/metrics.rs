@@ -29,12 +29,15 @@ pub struct Process {
 
 /// The text of the page, and the name of the metric that is being written.
 #[derive(Default)]
-struct Page(String, &'static str);
+struct Page {
+    text: String,
+    metric_name: &'static str,
+}
 
 impl Page {
     fn family(&mut self, name: &'static str, kind: &str, about: &str) -> &mut Self {
-        self.1 = name;
-        _ = writeln!(self.0, "# HELP {name} {about}\n# TYPE {name} {kind}");
+        self.metric_name = name;
+        _ = writeln!(self.text, "# HELP {name} {about}\n# TYPE {name} {kind}");
         self
     }
 
@@ -53,7 +56,7 @@ impl Page {
         } else {
             format!("{{{}}}", labels.join(","))
         };
-        _ = writeln!(self.0, "{}{suffix}{labels} {value}", self.1);
+        _ = writeln!(self.text, "{}{suffix}{labels} {value}", self.metric_name);
     }
 
     fn is(&mut self, value: impl Display) {
@@ -108,7 +111,8 @@ pub fn render(
     usage: &[(&'static str, &str, f64)],
     now: u64,
 ) -> String {
-    let (mut page, dispatcher) = (Page::default(), core.view());
+    let mut page = Page::default();
+    let dispatcher = core.view();
     server(&mut page, core, process, now);
     let totals = dispatcher.mode.totals();
     requests(&mut page, &totals);
@@ -133,12 +137,13 @@ pub fn render(
         )
         .is(value);
     }
-    page.0.pop();
-    page.0
+    page.text.pop();
+    page.text
 }
 
 fn server(page: &mut Page, core: &impl Backend, process: &Process, now: u64) {
-    let (dispatcher, pause) = (core.view(), core.pause(now));
+    let dispatcher = core.view();
+    let pause = core.pause(now);
     page.metric(m::BUILD_INFO);
     page.sample("", &[("engine", "ticketingd"), ("version", VERSION)], 1);
     let limits = &dispatcher.limits;

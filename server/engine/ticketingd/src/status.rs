@@ -1,5 +1,5 @@
-//! Renders `/status`, with the fields of the reference's `web/status.py`. Tokens and ids are strings, because
-//! JavaScript can't represent such large numbers exactly.
+//! Renders `/status` as JSON. Tokens and ids are
+//! strings, because JavaScript can't represent such large numbers exactly.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fmt::Write;
@@ -21,22 +21,24 @@ use crate::VERSION;
 
 /// The most tickets that the page lists, and the most waiters.
 const ITEMS_MAX: usize = 500;
-/// Each list ends at this size, because every visitor gets a copy of the page. Only large sets reach it.
+/// Each list ends at this size, because every visitor gets a copy of the page. Only large sets
+/// reach it.
 const LIST_BYTES_MAX: usize = 1 << 20;
 
-/// Return the page without its last line ending. Only the search for the longest queue grows with the table.
+/// Return the page without its last line ending. Only the search for the longest queue grows with
+/// the table.
 pub fn page(core: &impl Backend, uptime_ns: u64, loop_lag_ns: u64, now: u64) -> Object {
     let table = core.view().table();
     let (tickets, waiters) = overview(table);
     let tickets = fitting(
         tickets
             .into_iter()
-            .map(|it| ticket(&answers::ticket(core, it, now), core.knows_clients())),
+            .map(|number| ticket(&answers::ticket(core, number, now), core.knows_clients())),
     );
     let waiters = fitting(
         waiters
             .into_iter()
-            .map(|it| waiter(&answers::waiter(core, it, now))),
+            .map(|number| waiter(&answers::waiter(core, number, now))),
     );
     let are_all_listed =
         (tickets.len(), waiters.len()) == (table.tickets.len(), table.waiters.len());
@@ -60,7 +62,9 @@ pub fn summary(
     loop_lag_ns: u64,
     now: u64,
 ) -> Object {
-    let (dispatcher, table, pause) = (core.view(), core.view().table(), core.pause(now));
+    let dispatcher = core.view();
+    let table = core.view().table();
+    let pause = core.pause(now);
     let node = core.report(now);
     let mode = node.as_ref().map_or("memory", |node| {
         if node.is_in_cluster {
@@ -118,7 +122,8 @@ pub fn summary(
         .with("uptime_s", seconds(uptime_ns / MS))
 }
 
-/// Return the numbers of some tickets and of the oldest waiters. The tickets that block those waiters come first.
+/// Return the numbers of some tickets and of the oldest waiters. The tickets that block those
+/// waiters come first.
 fn overview(table: &Table) -> (Vec<u32>, Vec<u32>) {
     let is_waiter = |&number: &u32| table.waiters.get(number).is_some();
     let next = |&number: &u32| Some(table.waiters[number].after).filter(is_waiter);
@@ -205,12 +210,14 @@ pub fn with_limit(fields: Object, limit: Option<u32>) -> Object {
         .with("shared", is_shared)
 }
 
-/// Return a short hash of a client id. Anyone who knows the id itself can take over the client's connection.
+/// Return a short hash of a client id. Anyone who knows the id itself can take over the client's
+/// connection.
 fn client(id: u64) -> String {
     hex(&digest(&SHA256, &id.to_be_bytes()).as_ref()[..4])
 }
 
-/// Return bytes as printable ASCII without spaces, quotes or backslashes. Different keys always look different.
+/// Return bytes as printable ASCII without spaces, quotes or backslashes. Different keys always
+/// look different.
 pub fn escaped(data: impl AsRef<[u8]>) -> String {
     let mut shown = String::new();
     for &byte in data.as_ref() {
@@ -255,7 +262,8 @@ fn paused(pause: &Pause) -> Object {
 }
 
 fn node_fields(node: &NodeReport, pause: &Pause) -> Object {
-    let (status, console) = (&node.status, String::from_utf8_lossy(node.leader_console));
+    let status = &node.status;
+    let console = String::from_utf8_lossy(node.leader_console);
     Object::new()
         .with("slot", status.slot)
         .with("node_id", node_id(status.node_id))

@@ -1,5 +1,5 @@
-//! Proves that a warm server reuses its memory for acquires, hand-offs and releases. The whole event
-//! loop is counted, from reading a socket to writing one.
+//! Proves that a warm server reuses its memory for acquires, hand-offs and releases. The whole
+//! event loop is counted, from reading a socket to writing one.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -19,7 +19,8 @@ const IN_FLIGHT: usize = 250;
 const GRANTED_BYTES: usize = 23;
 const RELEASED_BYTES: usize = 11;
 /// The server reads less at a time after a slow turn, so a buffer may first grow after the warm-up.
-/// That happens only a few times, while one allocation for each batch of requests would make hundreds.
+/// That happens only a few times, while one allocation for each batch of requests would make
+/// hundreds.
 const LATE_GROWTHS_MAX: usize = 16;
 
 thread_local!(static ALLOCATIONS: Cell<usize> = const { Cell::new(0) });
@@ -75,7 +76,8 @@ impl Rig {
     }
 
     fn receive(&mut self, mut client: &TcpStream, bytes: usize) -> Vec<u8> {
-        let (mut data, mut filled) = (vec![0; bytes], 0);
+        let mut data = vec![0; bytes];
+        let mut filled = 0;
         while filled < bytes {
             match client.read(&mut data[filled..]) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {

@@ -9,7 +9,8 @@ mod checks;
 mod peer_checks;
 mod peer_vectors;
 
-/// Yield `valid` with up to three bytes changed, inserted or removed. The sequence is always the same.
+/// Yield `valid` with up to three bytes changed, inserted or removed. The sequence is always the
+/// same.
 fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> + '_ {
     let mut state = 1_u64;
     let mut draw = move |end: usize| {
@@ -21,7 +22,8 @@ fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> + '_ {
     (0..count).map(move |_| {
         let mut data = valid.to_vec();
         for _ in 0..draw(4) {
-            let (at, byte) = (draw(data.len()), [draw(4), draw(256)][draw(2)] as u8);
+            let at = draw(data.len());
+            let byte = [draw(4), draw(256)][draw(2)] as u8;
             match draw(4) {
                 0 => data.insert(at, byte),
                 1 => _ = data.remove(at),
@@ -123,10 +125,12 @@ fn admin_calls() {
         ("Drain", "proto", b"\x0a\x03why", 200),
     ];
     for (name, content_type, body, status) in calls {
-        let (secret, length) = (admin_checks::SECRET, body.len());
+        let secret = admin_checks::SECRET;
+        let length = body.len();
         let head = format!(
-            "POST /ticketing.admin.v1.Admin/{name} HTTP/1.1\r\nHost: [::1]:1\r\nAuthorization: Bearer {secret}\r\n\
-             Content-Type: application/{content_type}\r\nContent-Length: {length}\r\n\r\n"
+            "POST /ticketing.admin.v1.Admin/{name} HTTP/1.1\r\nHost: [::1]:1\r\n\
+             Authorization: Bearer {secret}\r\nContent-Type: application/{content_type}\r\n\
+             Content-Length: {length}\r\n\r\n"
         );
         let valid = [&[0x85], head.as_bytes(), body].concat();
         assert_eq!(admin_checks::admin(&valid), Some(status), "{name}");

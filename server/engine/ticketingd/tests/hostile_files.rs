@@ -1,7 +1,8 @@
-//! Runs the checks of the fuzz targets `log` and `snapshot` on mutations of valid files. This needs no fuzzer.
+//! Runs the checks of the fuzz targets `log` and `snapshot` on mutations of valid files. This needs
+//! no fuzzer.
 //!
-//! `MUTATIONS` sets how many inputs each test tries. If `FUZZ_CORPUS` names a folder, the tests also write the
-//! valid inputs there, for the fuzzer to start from.
+//! `MUTATIONS` sets how many inputs each test tries. If `FUZZ_CORPUS` names a folder, the tests
+//! also write the valid inputs there, for the fuzzer to start from.
 
 #[path = "../fuzz/stored/mod.rs"]
 mod stored;
@@ -25,7 +26,8 @@ const EXTREMES: [u64; 8] = [
     u64::MAX,
 ];
 
-/// Return an input with up to three changes, whose checksums are mostly repaired. `seed` decides which.
+/// Return an input with up to three changes, whose checksums are mostly repaired. `seed` decides
+/// which.
 fn mutation(valid: &[u8], seed: usize) -> Vec<u8> {
     let mut state = (seed as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     let mut draw = move |end: usize| {
@@ -36,7 +38,8 @@ fn mutation(valid: &[u8], seed: usize) -> Vec<u8> {
     };
     let mut data = valid.to_vec();
     for _ in 0..[1, 1, 2, 3][draw(4)] {
-        let (at, from) = (draw(data.len() - 8), draw(data.len() - 8));
+        let at = draw(data.len() - 8);
+        let from = draw(data.len() - 8);
         let extreme = EXTREMES[draw(EXTREMES.len())].to_be_bytes();
         match draw(18) {
             0 => data.insert(at, draw(256) as u8),
@@ -65,7 +68,7 @@ fn mutation(valid: &[u8], seed: usize) -> Vec<u8> {
 fn mutate(target: &str, check: fn(&[u8]) -> Outcome, files: &[Vec<u8>]) {
     for (number, input) in files
         .iter()
-        .flat_map(|file| [0, 1].map(|it| [&[it], &file[..]].concat()))
+        .flat_map(|file| [0, 1].map(|control| [&[control], &file[..]].concat()))
         .enumerate()
     {
         assert_eq!(check(&input), Outcome::Served);
@@ -78,7 +81,8 @@ fn mutate(target: &str, check: fn(&[u8]) -> Outcome, files: &[Vec<u8>]) {
     let count = std::env::var("MUTATIONS").map_or(MUTATIONS, |text| {
         text.parse().expect("a number in MUTATIONS")
     });
-    let (mut outcomes, mut failed) = (BTreeMap::<_, usize>::new(), Vec::new());
+    let mut outcomes = BTreeMap::<_, usize>::new();
+    let mut failed = Vec::new();
     for seed in 0..count {
         match catch_unwind(|| check(&mutation(&files[seed % files.len()], seed))) {
             Ok(outcome) => *outcomes.entry(outcome).or_default() += 1,
@@ -110,7 +114,8 @@ fn snapshots() {
     );
 }
 
-/// Random mutations seldom hit a counter exactly. The first bytes of each file have all kinds of them.
+/// Random mutations seldom hit a counter exactly. The first bytes of each file have all kinds of
+/// them.
 #[test]
 fn counters_that_are_about_to_overflow() {
     for at in 0..512 {

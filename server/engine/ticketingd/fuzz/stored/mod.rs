@@ -1,7 +1,8 @@
-//! What must hold for any log and any snapshot: a server refuses it or works with it, without a panic and
-//! in bounded memory. The fuzz targets and `tests/hostile_files.rs` share these checks.
+//! What must hold for any log and any snapshot: a server refuses it or works with it, without a
+//! panic and in bounded memory. The fuzz targets and `tests/hostile_files.rs` share these checks.
 //!
-//! If an input's first byte is odd, its checksums are repaired, so that mutations reach the code behind them.
+//! If an input's first byte is odd, its checksums are repaired, so that mutations reach the code
+//! behind them.
 
 mod peak;
 mod server;
@@ -20,8 +21,8 @@ use ticketing_node::storage::wal::segment_name;
 
 use self::server::{open_store, Server, ID, SEGMENT_BYTES};
 
-/// The most that a server may allocate for an empty input, and for each byte of input. A packed group of
-/// a few bytes becomes a whole sector.
+/// The most that a server may allocate for an empty input, and for each byte of input. A packed
+/// group of a few bytes becomes a whole sector.
 const BASE_BYTES: usize = 1 << 20;
 const BYTES_PER_BYTE: usize = 128;
 
@@ -90,7 +91,9 @@ fn pack(directory: &dyn Directory) -> Vec<u8> {
 
 /// Write packed groups into the segments that their headers name.
 fn unpack(mut packed: &[u8], repairs: bool, directory: &dyn Directory) {
-    let (mut segment, mut offset, mut chain) = (None, 0, ID as u32);
+    let mut segment = None;
+    let mut offset = 0;
+    let mut chain = ID as u32;
     while let Some(header) = packed.get(..HEADER_BYTES) {
         let length = u32::from_be_bytes(*header[LENGTH_AT..].first_chunk().unwrap()) as usize;
         let number = u64::from_be_bytes(*header[SEGMENT_AT..].first_chunk().unwrap());
@@ -128,7 +131,8 @@ fn repair(group: &mut [u8], mut chain: u32) -> u32 {
     {
         let (covered, stored) = record.split_last_chunk_mut().unwrap();
         chain = crc32(covered, chain);
-        (*stored, records) = (chain.to_be_bytes(), rest);
+        *stored = chain.to_be_bytes();
+        records = rest;
     }
     chain
 }

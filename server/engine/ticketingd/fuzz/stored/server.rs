@@ -202,7 +202,8 @@ impl Server {
         Some(())
     }
 
-    /// Connect as a client, and ask for exclusive, shared and several keys. Later visitors must wait.
+    /// Connect as a client, and ask for exclusive, shared and several keys. Later visitors must
+    /// wait.
     pub fn visit(&mut self, client: u8) {
         let frame = |op, parts: &[&[u8]]| {
             [&[op, 0, parts.concat().len() as u8], &parts.concat()[..]].concat()

@@ -19,7 +19,8 @@ impl<C: Backend> Host<'_, C> {
     }
 
     pub(super) fn state(&self) -> AppliedState {
-        let (mode, role) = (pb::Mode::Memory.into(), Role::Alone.into());
+        let mode = pb::Mode::Memory.into();
+        let role = Role::Alone.into();
         let in_memory = AppliedState {
             mode,
             role,
@@ -34,8 +35,9 @@ impl<C: Backend> Host<'_, C> {
         else {
             return in_memory;
         };
-        let (term, index, cluster_time_ms) =
-            (status.term, status.applied, status.cluster_time_ns / MS);
+        let term = status.term;
+        let index = status.applied;
+        let cluster_time_ms = status.cluster_time_ns / MS;
         let durable = AppliedState {
             mode: pb::Mode::Durable.into(),
             term,
@@ -55,8 +57,8 @@ impl<C: Backend> Host<'_, C> {
         let leader = status
             .members
             .iter()
-            .find(|it| is_leader(it, &status))
-            .map_or("", |it| &it.address)
+            .find(|member| is_leader(member, &status))
+            .map_or("", |leader| &leader.address)
             .into();
         AppliedState {
             mode: pb::Mode::Cluster.into(),
@@ -68,19 +70,20 @@ impl<C: Backend> Host<'_, C> {
     }
 
     pub(super) fn status(&self, longest_queue: usize) -> StatusResponse {
-        let (dispatcher, table, pause) = (
-            self.core.view(),
-            self.core.view().table(),
-            self.core.pause(self.now),
-        );
+        let dispatcher = self.core.view();
+        let table = self.core.view().table();
+        let pause = self.core.pause(self.now);
         let oldest_waiter = table.waiters.get(table.line.first);
-        let (state, status) = (
-            self.state(),
-            self.core.report(self.now).map(|node| node.status),
-        );
+        let state = self.state();
+        let status = self.core.report(self.now).map(|node| node.status);
         let is_in_cluster = state.mode() == pb::Mode::Cluster;
-        let members =
-            |status: &ClusterStatus| status.members.iter().map(|it| member(it, status)).collect();
+        let members = |status: &ClusterStatus| {
+            status
+                .members
+                .iter()
+                .map(|node| member(node, status))
+                .collect()
+        };
         StatusResponse {
             state: Some(state),
             version: VERSION.into(),
@@ -93,8 +96,9 @@ impl<C: Backend> Host<'_, C> {
             waiters_held_back: table.held_back as u64,
             waiters_detached: table.detached as u64,
             longest_queue: longest_queue as u64,
-            oldest_waiter_age_ms: oldest_waiter
-                .map_or(0, |it| self.table_time().saturating_sub(it.arrived_ns) / MS),
+            oldest_waiter_age_ms: oldest_waiter.map_or(0, |waiter| {
+                self.table_time().saturating_sub(waiter.arrived_ns) / MS
+            }),
             connections: dispatcher.counters.welcomed.values().sum(),
             grants: dispatcher.mode.totals().grants,
             loop_lag_us: self.loop_lag_ns / 1_000,
@@ -102,10 +106,12 @@ impl<C: Backend> Host<'_, C> {
                 .as_ref()
                 .filter(|_| is_in_cluster)
                 .map_or(Vec::new(), members),
-            checksum: status.as_ref().map_or(Vec::new(), |it| it.checksum.into()),
-            node_id: status.as_ref().map_or(0, |it| it.node_id),
-            commit_index: status.as_ref().map_or(0, |it| it.commit),
-            cluster_id: status.map_or(Vec::new(), |it| it.cluster_id),
+            checksum: status
+                .as_ref()
+                .map_or(Vec::new(), |status| status.checksum.into()),
+            node_id: status.as_ref().map_or(0, |status| status.node_id),
+            commit_index: status.as_ref().map_or(0, |status| status.commit),
+            cluster_id: status.map_or(Vec::new(), |status| status.cluster_id),
             grants_paused: (pause.left_ns > 0).then(|| pb::Pause {
                 reason: pause.reason.into(),
                 why: why_paused(&pause).into(),
@@ -149,7 +155,8 @@ fn member(member: &MemberStatus, status: &ClusterStatus) -> pb::Member {
 }
 
 pub fn ticket(core: &impl Backend, number: u32, now: u64) -> pb::Ticket {
-    let (table, now) = (core.view().table(), core.view().mode.table_time(now));
+    let table = core.view().table();
+    let now = core.view().mode.table_time(now);
     let ticket = &table.tickets[number];
     let connection = core.connection_of(ticket.client);
     let (name, peer) = name_and_peer(connection);
@@ -172,7 +179,8 @@ pub fn ticket(core: &impl Backend, number: u32, now: u64) -> pb::Ticket {
 }
 
 pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
-    let (table, now) = (core.view().table(), core.view().mode.table_time(now));
+    let table = core.view().table();
+    let now = core.view().mode.table_time(now);
     let waiter = &table.waiters[number];
     let state = match table.links.get(waiter.link) {
         Some(link) if link.term == table.term => WaiterState::Attached,
@@ -213,7 +221,12 @@ fn keys(table: &Table, names: &Names) -> Vec<Vec<u8>> {
 
 fn name_and_peer<S>(connection: Option<&Connection<S>>) -> (String, String) {
     connection
-        .and_then(|it| Some((it.identity.as_ref()?.label.clone(), it.peer.clone())))
+        .and_then(|connection| {
+            Some((
+                connection.identity.as_ref()?.label.clone(),
+                connection.peer.clone(),
+            ))
+        })
         .unwrap_or_default()
 }
 

@@ -1,4 +1,4 @@
-//! Carries out the calls, with the checks, texts and log lines of the reference's `admin/service`.
+//! Carries out the admin calls in bounded steps: checks each request, logs actions, and answers.
 
 use std::sync::mpsc::TryRecvError;
 
@@ -20,11 +20,12 @@ use crate::settings::as_written::for_shell;
 pub const REASON_CHARS_MAX: usize = 200;
 const COMMIT_TIMEOUT_NS: u64 = 5 * SECOND;
 const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
-const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its backup could lack \
-    tickets; wait, or use another node. Use `recover` only if a majority of the nodes is lost for good";
+const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its \
+                             backup could lack tickets; wait, or use another node. Use `recover` \
+                             only if a majority of the nodes is lost for good";
 const LOG_NOT_APPLIED: &str =
     "this server hasn't applied its log since it started, so its backup could lack tickets; \
-    try again, or see the server's log";
+     try again, or see the server's log";
 
 /// The server that a call acts on, just after its core has ended a turn.
 pub struct Host<'a, C> {
@@ -84,19 +85,21 @@ impl Call {
 
     /// Do a bounded amount of work. A call that is done must not be stepped again.
     pub fn step(&mut self, host: &mut Host<impl Backend>) -> Progress {
-        self.try_step(host)
-            .unwrap_or_else(|it| Progress::Done(Response::refusal(&it, self.request.is_stream)))
+        self.try_step(host).unwrap_or_else(|refusal| {
+            Progress::Done(Response::refusal(&refusal, self.request.is_stream))
+        })
     }
 
     /// Like `step`, but a refusal is an error instead of a response.
     pub fn try_step(&mut self, host: &mut Host<impl Backend>) -> Result<Progress, Refusal> {
         let latest = host.core.log_indexes().snapshot;
-        let has_new_snapshot = std::mem::replace(&mut self.snapshot_index, latest) != latest;
+        let has_new_snapshot = self.snapshot_index != latest;
+        self.snapshot_index = latest;
         match self.state {
             State::New => self.begin(host),
             // A snapshot from the leader replaces the table, and gives its items other numbers.
             State::Tickets(_) | State::Waiters(_) if has_new_snapshot => self.begin(host),
-            _ => self.go_on(host),
+            _ => self.resume(host),
         }
     }
 
@@ -157,7 +160,8 @@ impl Call {
 
     fn force_release(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::ForceReleaseRequest { key, token, reason } = self.decode()?;
-        let (key, reason) = (checked_key(key)?, checked_reason(&reason)?);
+        let key = checked_key(key)?;
+        let reason = checked_reason(&reason)?;
         if key.is_empty() {
             return Err(
                 Code::InvalidArgument.because("the key is empty; give one of the ticket's keys")
@@ -191,21 +195,23 @@ impl Call {
 
     fn transfer_lead(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::TransferLeadRequest { slot, reason } = self.decode()?;
-        let (reason, state) = (checked_reason(&reason)?, host.state());
+        let reason = checked_reason(&reason)?;
+        let state = host.state();
         if state.mode() != pb::Mode::Cluster {
             return Err(Code::FailedPrecondition.because("this server doesn't belong to a cluster"));
         }
         expect_leader(&state, "transfer leadership")?;
-        if !slot
-            .map(u8::try_from)
-            .transpose()
-            .is_ok_and(|slot| host.core.transfer(slot, host.now))
-        {
+        let has_begun = match slot.map(u8::try_from).transpose() {
+            Ok(slot) => host.core.transfer(slot, host.now),
+            Err(_) => false,
+        };
+        if !has_begun {
             let who_can = slot.map_or("no other node can".into(), |slot| {
                 format!("slot {slot} can't")
             });
             return Err(Code::FailedPrecondition.because(format!(
-                "{who_can} become the leader now, because only a connected voter can; see: ticketing-admin status"
+                "{who_can} become the leader now, because only a connected voter can; see: \
+                 ticketing-admin status"
             )));
         }
         self.log(
@@ -220,10 +226,8 @@ impl Call {
     fn take_snapshot(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
         let pb::TakeSnapshotRequest {} = self.decode()?;
         // Report the state from before the snapshot, because later changes may be missing from it.
-        let (before, behind) = (
-            host.state(),
-            host.core.why_behind().unwrap_or_default().into(),
-        );
+        let before = host.state();
+        let behind = host.core.why_behind().unwrap_or_default().into();
         if !host.core.has_been_current() {
             let is_alone = before.role() == Role::Alone;
             return Err(Code::Aborted.because(if is_alone {
@@ -245,7 +249,7 @@ impl Call {
         })
     }
 
-    fn go_on(&mut self, host: &Host<impl Backend>) -> Result<Progress, Refusal> {
+    fn resume(&mut self, host: &Host<impl Backend>) -> Result<Progress, Refusal> {
         let table = host.core.view().table();
         let ticket = |number| answers::ticket(host.core, number, host.now);
         let waiter = |number| answers::waiter(host.core, number, host.now);
@@ -285,9 +289,12 @@ impl Call {
                 Some(Progress::Pending(*until_ns))
             }
             State::Releasing { key, .. } => {
-                let (seconds, look) = (COMMIT_TIMEOUT_NS / SECOND, look(key));
-                let text =
-                    format!("the release was not committed within {seconds} s, but may still take effect; {look}");
+                let seconds = COMMIT_TIMEOUT_NS / SECOND;
+                let look = look(key);
+                let text = format!(
+                    "the release was not committed within {seconds} s, but may still take \
+                     effect; {look}"
+                );
                 return Err(Code::Aborted.because(text));
             }
             State::Transferring(state) => Some(done(pb::TransferLeadResponse {
@@ -332,13 +339,17 @@ fn expect_leader(state: &pb::AppliedState, what: &str) -> Result<(), Refusal> {
         Role::Candidate => "candidate",
         _ => "follower",
     };
-    Err(Code::FailedPrecondition.because(match state.leader.as_str() {
-        "" => format!("only the leader can {what}, and there is none now; try again in a second"),
-        leader => format!(
-            "only the leader can {what}, and this node is a {role}; set --address to the node that clients reach at \
-             {leader}"
-        ),
-    }))
+    Err(
+        Code::FailedPrecondition.because(match state.leader.as_str() {
+            "" => {
+                format!("only the leader can {what}, and there is none now; try again in a second")
+            }
+            leader => format!(
+                "only the leader can {what}, and this node is a {role}; set --address to the node \
+                 that clients reach at {leader}"
+            ),
+        }),
+    )
 }
 
 fn checked_key(key: Vec<u8>) -> Result<Vec<u8>, Refusal> {
@@ -370,11 +381,9 @@ fn holder(table: &Table, key: &[u8], token: u64) -> Option<u32> {
 }
 
 pub fn no_such_ticket(table: &Table, key: &[u8], token: i128) -> Refusal {
-    let ((count, mut holders), name, look) = (
-        table.holders_of(table.keys.find(key), 0),
-        readable(key),
-        look(key),
-    );
+    let (count, mut holders) = table.holders_of(table.keys.find(key), 0);
+    let name = readable(key);
+    let look = look(key);
     let held = match holders.next() {
         None => return Code::NotFound.because(format!("nobody holds the key {name}; {look}")),
         Some(only) if count == 1 => format!(
@@ -383,7 +392,10 @@ pub fn no_such_ticket(table: &Table, key: &[u8], token: i128) -> Refusal {
         ),
         Some(_) if token != 0 => format!("has {count} holders, but none with token {token}"),
         Some(_) => {
-            let text = format!("the key {name} has {count} holders, so give the token of the one to release; {look}");
+            let text = format!(
+                "the key {name} has {count} holders, so give the token of the one to release; \
+                 {look}"
+            );
             return Code::InvalidArgument.because(text);
         }
     };

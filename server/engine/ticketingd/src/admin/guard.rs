@@ -8,7 +8,8 @@ use ticketing_node::dispatcher::Secret;
 use super::{Code, Refusal};
 
 pub struct Guard {
-    /// Secrets are compared by their MACs, which takes constant time and doesn't reveal their length.
+    /// Secrets are compared by their MACs, which takes constant time and doesn't reveal their
+    /// length.
     key: hmac::Key,
     secrets: Vec<(String, hmac::Tag)>,
     /// The names in lower case that are known, apart from `localhost`.
@@ -31,11 +32,12 @@ impl Guard {
     pub fn replace(&mut self, secrets: &[Secret]) {
         self.secrets = secrets
             .iter()
-            .map(|it| (it.name.clone(), hmac::sign(&self.key, &it.value)))
+            .map(|secret| (secret.name.clone(), hmac::sign(&self.key, &secret.value)))
             .collect();
     }
 
-    /// Check the `Authorization` header. Return the name of its secret, or None if no secret is needed.
+    /// Check the `Authorization` header. Return the name of its secret, or None if no secret is
+    /// needed.
     pub fn admit(&self, authorization: Option<&[u8]>) -> Result<Option<&str>, Refusal> {
         if self.secrets.is_empty() {
             return Ok(None);

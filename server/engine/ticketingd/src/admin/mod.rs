@@ -1,7 +1,9 @@
-//! Administration: the calls of `spec/admin.proto` over HTTP/1.1, as the Connect protocol sends them.
+//! Administration: the calls of `spec/admin.proto` over HTTP/1.1, as the Connect protocol sends
+//! them.
 //!
-//! Nothing here does I/O. For each connection, `driver::http::admin` passes the input to a `request::Reader`,
-//! steps the resulting `calls::Call` once per turn, and sends the `response::Response`.
+//! Nothing here does I/O. For each connection, `driver::http::admin` passes the input to a
+//! `request::Reader`, steps the resulting `calls::Call` once per turn, and sends the
+//! `response::Response`.
 
 pub(crate) mod answers;
 pub mod calls;

@@ -17,8 +17,8 @@ pub struct Peer {
     pub address: String,
     /// The common names in the peer's certificate, which TLS has verified.
     pub certified_name: Option<String>,
-    /// Whether a web page could get here by pointing its own domain at this machine. It can't open a
-    /// Unix socket, and with TLS the server has no certificate for that domain.
+    /// Whether a web page could get here by pointing its own domain at this machine. It can't open
+    /// a Unix socket, and with TLS the server has no certificate for that domain.
     pub may_be_rebound: bool,
 }
 
@@ -88,14 +88,18 @@ impl Reader {
             };
             head.refuse_web_pages(guard)?;
             self.admitted = Some(head.admit(guard)?);
-            (self.head, data) = (Vec::new(), &data[head_bytes - before..]);
+            self.head = Vec::new();
+            data = &data[head_bytes - before..];
         }
-        let complete = self.admitted.take_if(|(request, size)| {
+        if let Some((request, size)) = &mut self.admitted {
+            let missing = *size - request.body.len();
             request
                 .body
-                .extend_from_slice(&data[..data.len().min(*size - request.body.len())]);
-            request.body.len() == *size
-        });
+                .extend_from_slice(&data[..data.len().min(missing)]);
+        }
+        let complete = self
+            .admitted
+            .take_if(|(request, size)| request.body.len() == *size);
         Ok(complete.map(|(request, _)| request))
     }
 }
@@ -111,18 +115,20 @@ impl<'a> Head<'a> {
         let (status, text) = match self.parsed.parse(data) {
             Ok(httparse::Status::Complete(bytes)) => return Ok(Some(bytes)),
             Ok(httparse::Status::Partial) if data.len() < HEADER_BYTES_MAX => return Ok(None),
-            Ok(_) | Err(httparse::Error::TooManyHeaders) => {
-                ("431 Request Header Fields Too Large", "the headers are too large")
-            }
+            Ok(_) | Err(httparse::Error::TooManyHeaders) => (
+                "431 Request Header Fields Too Large",
+                "the headers are too large",
+            ),
             Err(_) if data.starts_with(HTTP2_PREFACE) => (
                 "505 HTTP Version Not Supported",
-                "the caller uses gRPC or HTTP/2, but ticketingd serves only the Connect protocol over HTTP/1.1; use a \
-                 ticketing-admin that is as new as this server",
+                "the caller uses gRPC or HTTP/2, but ticketingd serves only the Connect protocol \
+                 over HTTP/1.1; use a ticketing-admin that is as new as this server",
             ),
             Err(_) if HTTP2_PREFACE.starts_with(data) => return Ok(None),
-            Err(_) if data.starts_with(b"\x16\x03") => {
-                ("400 Bad Request", "the caller uses TLS, but this port doesn't")
-            }
+            Err(_) if data.starts_with(b"\x16\x03") => (
+                "400 Bad Request",
+                "the caller uses TLS, but this port doesn't",
+            ),
             Err(_) => ("400 Bad Request", "this is not a valid HTTP request"),
         };
         Err(self.http_error(status, Code::InvalidArgument.because(text)))
@@ -132,8 +138,8 @@ impl<'a> Head<'a> {
         self.parsed
             .headers
             .iter()
-            .filter(move |it| it.name.eq_ignore_ascii_case(name))
-            .map(|it| it.value)
+            .filter(move |header| header.name.eq_ignore_ascii_case(name))
+            .map(|header| header.value)
     }
 
     /// Whether there is one content type, and it is `wanted`.
@@ -141,14 +147,16 @@ impl<'a> Head<'a> {
         let mut types = self
             .all("content-type")
             .filter_map(|value| value.split(|&byte| byte == b';').next());
-        types
-            .next()
-            .is_some_and(|it| it.trim_ascii().eq_ignore_ascii_case(wanted.as_bytes()))
-            && types.next().is_none()
+        types.next().is_some_and(|media_type| {
+            media_type
+                .trim_ascii()
+                .eq_ignore_ascii_case(wanted.as_bytes())
+        }) && types.next().is_none()
     }
 
-    /// Any web page can send a request to a loopback port, which may have no secret, and an empty body
-    /// is a valid `Drain`. A browser sends Connect's content types only after a preflight has succeeded.
+    /// Any web page can send a request to a loopback port, which may have no secret, and an empty
+    /// body is a valid `Drain`. A browser sends Connect's content types only after a preflight has
+    /// succeeded.
     fn refuse_web_pages(&self, guard: &Guard) -> Result<(), Box<Denial>> {
         let (status, text): (_, String) = if self.all("origin").next().is_some() {
             (
@@ -160,7 +168,8 @@ impl<'a> Head<'a> {
             && !self.all("host").all(|host| guard.is_known_host(host))
         {
             let text =
-                "the Host header is not a name of this server; use localhost, this machine's name or an IP address";
+                "the Host header is not a name of this server; use localhost, this machine's \
+                 name or an IP address";
             ("421 Misdirected Request", text.into())
         } else if self.parsed.method != Some("POST") {
             (
@@ -208,7 +217,7 @@ impl<'a> Head<'a> {
         }
         let size = self
             .body_bytes()
-            .map_err(|it| self.denial(Response::refusal(&it, is_stream), it.text))?;
+            .map_err(|refusal| self.denial(Response::refusal(&refusal, is_stream), refusal.text))?;
         let caller = match secret_name.or(self.peer.certified_name.as_deref()) {
             Some(name) => format!("{name}@{}", self.peer.address),
             None => self.peer.address.clone(),

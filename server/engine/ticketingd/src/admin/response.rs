@@ -18,7 +18,8 @@ const CHUNK_BYTES: usize = 256 * 1024;
 const DATA_KEY: u8 = 3 << 3 | 2;
 
 pub struct Response {
-    /// The bytes that go out before the next chunk of `backup`, and how many of them have been sent.
+    /// The bytes that go out before the next chunk of `backup`, and how many of them have been
+    /// sent.
     bytes: Vec<u8>,
     sent: usize,
     backup: Option<Backup>,
@@ -35,7 +36,8 @@ impl Backup {
     /// Return the start of the next chunk's message, up to its data. `fields` are its other fields.
     fn begin_chunk(&mut self, fields: &TakeSnapshotResponse) -> Vec<u8> {
         self.chunk_end = self.file.len().min(self.sent + CHUNK_BYTES);
-        let (mut start, data_bytes) = (fields.encode_to_vec(), self.chunk_end - self.sent);
+        let mut start = fields.encode_to_vec();
+        let data_bytes = self.chunk_end - self.sent;
         start.push(DATA_KEY);
         prost::encode_length_delimiter(data_bytes, &mut start).expect("a vector grows");
         envelope(0, &start, data_bytes)
@@ -50,8 +52,9 @@ impl Response {
             String::new()
         };
         let head = format!(
-            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\n{length}Allow: POST\r\nCache-Control: no-store\r\n\
-             X-Content-Type-Options: nosniff\r\nConnection: close\r\n\r\n"
+            "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\n{length}Allow: POST\r\n\
+             Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n\
+             Connection: close\r\n\r\n"
         );
         Response {
             bytes: [head.as_bytes(), body].concat(),
@@ -119,7 +122,7 @@ impl Response {
         let Some(backup) = self
             .backup
             .as_mut()
-            .filter(|it| self.sent == self.bytes.len() && it.sent == it.chunk_end)
+            .filter(|backup| self.sent == self.bytes.len() && backup.sent == backup.chunk_end)
         else {
             return;
         };
@@ -127,7 +130,8 @@ impl Response {
         if backup.sent < backup.file.len() {
             self.bytes = backup.begin_chunk(&TakeSnapshotResponse::default());
         } else {
-            (self.bytes, self.backup) = (envelope(END_OF_STREAM, b"{}", 0), None);
+            self.bytes = envelope(END_OF_STREAM, b"{}", 0);
+            self.backup = None;
         }
     }
 }

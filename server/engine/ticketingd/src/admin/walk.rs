@@ -22,15 +22,16 @@ pub fn scan<T>(slab: &Slab<T>, begin: u32, mut visit: impl FnMut(u32, &T)) -> Op
     None
 }
 
-/// An item's token or join number, and its number in the slab. Another item may get that number later.
+/// An item's token or join number, and its number in the slab. Another item may get that number
+/// later.
 type Found = (u64, u32);
 
 pub struct Walk<T> {
     /// If this is empty, all keys are listed.
     key: Vec<u8>,
     after: u64,
-    /// Items that are newer than the walk are left out. The scan could find one of them but miss an older
-    /// one, which the next page would then skip too.
+    /// Items that are newer than the walk are left out. The scan could find one of them but miss an
+    /// older one, which the next page would then skip too.
     newest: u64,
     limit: usize,
     /// Where the scan goes on, until it is finished.
@@ -53,16 +54,15 @@ impl<T: prost::Message> Walk<T> {
         } else {
             limit.min(LIMIT_MAX)
         } as usize;
-        let (oldest, rest, items) = Default::default();
         Walk {
             key,
             after,
             newest,
             limit,
             cursor: Some(0),
-            oldest,
-            rest,
-            items,
+            oldest: BinaryHeap::new(),
+            rest: Vec::new(),
+            items: Vec::new(),
             bytes: 0,
         }
     }
@@ -74,7 +74,7 @@ impl<T: prost::Message> Walk<T> {
                 table
                     .tickets
                     .get(at)
-                    .filter(|it| it.token == token)
+                    .filter(|ticket| ticket.token == token)
                     .map(|_| describe(at))
             });
         };
@@ -89,7 +89,7 @@ impl<T: prost::Message> Walk<T> {
                 .for_each(|number| self.offer((table.tickets[number].token, number)));
             None
         };
-        self.go_on_at(next);
+        self.resume_at(next);
         None
     }
 
@@ -100,7 +100,7 @@ impl<T: prost::Message> Walk<T> {
                 table
                     .waiters
                     .get(at)
-                    .filter(|it| it.joined == joined)
+                    .filter(|waiter| waiter.joined == joined)
                     .map(|_| describe(at))
             });
         };
@@ -128,7 +128,7 @@ impl<T: prost::Message> Walk<T> {
             }
             None
         };
-        self.go_on_at(next);
+        self.resume_at(next);
         None
     }
 
@@ -145,7 +145,7 @@ impl<T: prost::Message> Walk<T> {
         }
     }
 
-    fn go_on_at(&mut self, cursor: Option<u32>) {
+    fn resume_at(&mut self, cursor: Option<u32>) {
         self.cursor = cursor;
         if cursor.is_none() {
             self.rest = std::mem::take(&mut self.oldest).into_sorted_vec();
@@ -168,9 +168,12 @@ impl<T: prost::Message> Walk<T> {
                 ));
             };
             self.rest.pop();
-            (self.after, self.limit) = (found.0, self.limit - 1);
-            self.items
-                .extend(describe(found).inspect(|item| self.bytes += item.encoded_len()));
+            self.after = found.0;
+            self.limit -= 1;
+            if let Some(item) = describe(found) {
+                self.bytes += item.encoded_len();
+                self.items.push(item);
+            }
         }
         None
     }
@@ -195,12 +198,12 @@ mod tests {
         let mut table = Table::new(0, Limits([0; 9]));
         let mut lasting: Vec<u64> = (0..KEYS).map(|key| hold(&mut table, key)).collect();
         lasting.retain(|token| token % 2 == 0);
-        let (mut listed, mut next, mut steps) = (Vec::new(), Some(0), 0);
+        let mut listed = Vec::new();
+        let mut next = Some(0);
+        let mut steps = 0;
         while let Some(after) = next {
-            let (mut walk, begun) = (
-                Walk::new(Vec::new(), after, table.last_token, u32::MAX),
-                steps,
-            );
+            let mut walk = Walk::new(Vec::new(), after, table.last_token, u32::MAX);
+            let begun = steps;
             let page = loop {
                 steps += 1;
                 let key = 2 * (steps * 997 % (KEYS / 2));

@@ -23,8 +23,8 @@ use crate::settings::permissions::inode_hint;
 
 const TIMEOUT_S: u64 = 600;
 const NO_LEADER: &str =
-    "this node has no leader, so the backup may lack tickets; keep your earlier backups, and use a \
-    node that has a leader if there is one";
+    "this node has no leader, so the backup may lack tickets; keep your earlier backups, and use \
+     a node that has a leader if there is one";
 
 pub fn snapshot(options: &Options) -> Result<String, Error> {
     let target = Target::new(options, TIMEOUT_S)?;
@@ -95,8 +95,8 @@ fn warning(first: &TakeSnapshotResponse) -> Option<String> {
     }
     (!first.behind.is_empty()).then(|| {
         format!(
-            "this node isn't keeping up with its leader ({}), so the backup may lack tickets; keep your earlier \
-             backups, and use another node",
+            "this node isn't keeping up with its leader ({}), so the backup may lack tickets; \
+             keep your earlier backups, and use another node",
             first.behind
         )
     })
@@ -104,7 +104,8 @@ fn warning(first: &TakeSnapshotResponse) -> Option<String> {
 
 /// Return the first answer without its data, and the whole backup.
 fn receive(target: Target) -> Result<(TakeSnapshotResponse, Vec<u8>), Error> {
-    let (mut first, mut data) = (TakeSnapshotResponse::default(), Vec::new());
+    let mut first = TakeSnapshotResponse::default();
+    let mut data = Vec::new();
     Calls::open(target)?.stream(Method::TakeSnapshot, |mut answer: TakeSnapshotResponse| {
         data.append(&mut answer.data);
         if answer.state.is_some() {
@@ -112,7 +113,8 @@ fn receive(target: Target) -> Result<(TakeSnapshotResponse, Vec<u8>), Error> {
         }
     })?;
     let expected = first.size;
-    // The table isn't loaded, because in a container that memory would count against the server's limit.
+    // The table isn't loaded, because in a container that memory would count against the server's
+    // limit.
     let problem = match snapshot_file::decode(&data) {
         _ if data.is_empty() || data.len() as u64 != expected => {
             format!("only {} of {expected} bytes arrived", data.len())
@@ -141,8 +143,8 @@ fn refuse_if_taken(path: &Path) -> io::Result<()> {
         .map_or(Ok(()), |_| Err(io::Error::other("it already exists")))
 }
 
-/// A temporary file, which is deleted when it is dropped. Its name is unique, so one that a killed command has left
-/// behind can't block the next backup.
+/// A temporary file, which is deleted when it is dropped. Its name is unique, so one that a killed
+/// command has left behind can't block the next backup.
 struct Part {
     file: File,
     path: PathBuf,
@@ -150,7 +152,8 @@ struct Part {
 
 impl Part {
     fn create(beside: &Path) -> io::Result<Self> {
-        let (mut path, mut options) = (beside.as_os_str().to_owned(), File::options());
+        let mut path = beside.as_os_str().to_owned();
+        let mut options = File::options();
         path.push(format!(".{}.part", hex(&random::<4>())));
         // Anyone who knows a ticket's key and token can release it.
         #[cfg(unix)]

@@ -4,7 +4,8 @@ use super::error::Error;
 use super::options::Options;
 use super::{backup, offline, online, program, set_aside};
 
-/// A flag or a positional argument: its name, the placeholder for its value, and its help. A switch has no placeholder.
+/// A flag or a positional argument: its name, the placeholder for its value, and its help. A switch
+/// has no placeholder.
 #[derive(Clone, Copy)]
 pub struct Word(pub &'static str, pub &'static str, pub &'static str);
 
@@ -22,21 +23,29 @@ pub const COMMON: &[Word] = &[
     Word(
         "--address",
         "ADDRESS",
-        "the server's --admin-listen, as host:port, [v6]:port or unix:/path; also TICKETING_ADMIN_ADDRESS (default \
-         127.0.0.1:5229)",
+        "the server's --admin-listen, as host:port, [v6]:port or unix:/path; also \
+         TICKETING_ADMIN_ADDRESS (default 127.0.0.1:5229)",
     ),
     Word(
         "--secret-file",
         "FILE",
-        "a copy of the server's --admin-secret-file, whose first secret is used; also TICKETING_ADMIN_SECRET_FILE, or \
-         TICKETING_ADMIN_SECRET with the secret itself",
+        "a copy of the server's --admin-secret-file, whose first secret is used; also \
+         TICKETING_ADMIN_SECRET_FILE, or TICKETING_ADMIN_SECRET with the secret itself",
     ),
     Word("--tls", "", "use TLS, and trust the system's authorities"),
     Word("--tls-ca", "FILE", "use TLS, and trust these authorities"),
     Word("--tls-cert", "FILE", "your certificate (needs --tls-key)"),
     Word("--tls-key", "FILE", "the key of your certificate"),
-    Word("--tls-name", "NAME", "name in the server's certificate, if not the address"),
-    Word("--timeout", "DURATION", "how long to wait for an answer (default 10s, for a list 60s, for a snapshot 10m)"),
+    Word(
+        "--tls-name",
+        "NAME",
+        "name in the server's certificate, if not the address",
+    ),
+    Word(
+        "--timeout",
+        "DURATION",
+        "how long to wait for an answer (default 10s, for a list 60s, for a snapshot 10m)",
+    ),
     JSON,
 ];
 const JSON: Word = Word("--json", "", "print JSON");
@@ -62,14 +71,14 @@ const NEW_CLUSTER: &[Word] = &[
     Word(
         "--restart-grace",
         "DURATION",
-        "how long nothing is granted after the first start, in place of any pause that is running (default: the \
-         longest allowed lease, so that all old leases have ended)",
+        "how long nothing is granted after the first start, in place of any pause that is \
+         running (default: the longest allowed lease, so that all old leases have ended)",
     ),
     Word(
         "--tokens-above",
         "N",
-        "grant only tokens above N, which should be well above the highest token in use; without it, new tokens can \
-         be too low if a node's clock was ever fast",
+        "grant only tokens above N, which should be well above the highest token in use; without \
+         it, new tokens can be too low if a node's clock was ever fast",
     ),
 ];
 
@@ -225,11 +234,9 @@ impl Command {
                 .flat_map(|word| [" ".into(), word.usage()]),
         );
         let (initial, rest) = self.about.split_at(1);
-        let (name, initial, words) = (
-            self.name,
-            initial.to_uppercase(),
-            String::from_iter(self.words().map(Word::help)),
-        );
+        let name = self.name;
+        let initial = initial.to_uppercase();
+        let words = String::from_iter(self.words().map(Word::help));
         format!(
             "usage: ticketingd admin {name}{required} [OPTION ...]\n\n{initial}{rest}.\n\n{words}"
         )
@@ -240,14 +247,15 @@ pub fn help() -> String {
     let commands = crate::joined(
         COMMANDS
             .iter()
-            .map(|it| format!("  {:<16}{}", it.name, it.about)),
+            .map(|command| format!("  {:<16}{}", command.name, command.about)),
         "\n",
     );
     format!(
-        "usage: ticketingd admin [OPTION ...] COMMAND ...\n\nShows and administers ticketingd. For a running \
-         ticketing-server, use ticketing-admin, which takes the same words.\n\n{commands}\n\n{}\nExit codes: 0 \
-         success, 1 internal error, 2 invalid arguments, 3 no response, 4 unusable data directory,\n5 disk error, 6 \
-         rejected by the server.\n",
+        "usage: ticketingd admin [OPTION ...] COMMAND ...\n\nShows and administers ticketingd. \
+         For a running ticketing-server, use ticketing-admin, which takes the same \
+         words.\n\n{commands}\n\n{}\nExit codes: 0 success, 1 internal error, 2 invalid \
+         arguments, 3 no response, 4 unusable data directory,\n5 disk error, 6 rejected by the \
+         server.\n",
         String::from_iter(COMMON.iter().map(Word::help))
     )
 }

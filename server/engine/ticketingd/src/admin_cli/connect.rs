@@ -1,7 +1,7 @@
 //! Calls a server with the Connect protocol.
 //!
-//! Each call has a connection of its own, so a request is never sent on one that may have gone stale. No call is
-//! ever repeated. Proxy variables are ignored.
+//! Each call has a connection of its own, so a request is never sent on one that may have gone
+//! stale. No call is ever repeated. Proxy variables are ignored.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::IpAddr;
@@ -30,8 +30,9 @@ pub struct Calls {
 }
 
 impl Calls {
-    /// Find the endpoint at which the server answers `Status`. No action is sent before that has worked, so a wrong
-    /// address or certificate never leaves in doubt whether an action took effect.
+    /// Find the endpoint at which the server answers `Status`. No action is sent before that has
+    /// worked, so a wrong address or certificate never leaves in doubt whether an action took
+    /// effect.
     pub fn open(target: Target) -> Result<Self, Error> {
         let until = Instant::now() + target.timeout;
         let endpoints = endpoints(&target).map_err(|fault| explain_fault(&target, fault))?;
@@ -129,7 +130,7 @@ fn endpoints(target: &Target) -> Result<Vec<SockAddr>, Fault> {
     let must_be_local = target.secret.is_some() && target.tls.is_none();
     Ok(found
         .into_iter()
-        .filter(|it| !must_be_local || it.ip().is_loopback())
+        .filter(|address| !must_be_local || address.ip().is_loopback())
         .map(SockAddr::from)
         .collect())
 }
@@ -143,7 +144,7 @@ fn post(
 ) -> Result<Body<Box<dyn Read>>, Fault> {
     let &(_, path, is_stream) = METHODS
         .iter()
-        .find(|it| it.0 == method)
+        .find(|(known, ..)| *known == method)
         .expect("every method has a path");
     let content_type = if is_stream { STREAM } else { UNARY };
     // Without TLS, the server accepts few names, but any address.
@@ -155,14 +156,14 @@ fn post(
         (None, _) => "localhost".into(),
     };
     let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {content_type}\r\ncontent-length: {}\r\n\
-         connect-protocol-version: 1\r\nconnection: close\r\n",
+        "POST {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: {content_type}\r\n\
+         content-length: {}\r\nconnect-protocol-version: 1\r\nconnection: close\r\n",
         body.len()
     );
     let bearer = target
         .secret
         .as_ref()
-        .map(|it| [b"authorization: Bearer ", &it.value[..], b"\r\n"].concat());
+        .map(|secret| [b"authorization: Bearer ", &secret.value[..], b"\r\n"].concat());
     let request = [head.as_bytes(), &bearer.unwrap_or_default(), b"\r\n", body].concat();
     let wire = Wire::open(endpoint, until)?;
     let input = match &target.tls {
@@ -219,7 +220,7 @@ impl Wire {
             .ok_or(ErrorKind::TimedOut.into())
     }
 
-    fn patiently(
+    fn retry_until_deadline(
         &mut self,
         mut call: impl FnMut(&mut Socket, Duration) -> io::Result<usize>,
     ) -> io::Result<usize> {
@@ -236,7 +237,7 @@ impl Wire {
 
 impl Read for Wire {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.patiently(|socket, left| {
+        self.retry_until_deadline(|socket, left| {
             socket
                 .set_read_timeout(Some(left))
                 .and_then(|()| socket.read(buffer))
@@ -246,7 +247,7 @@ impl Read for Wire {
 
 impl Write for Wire {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.patiently(|socket, left| {
+        self.retry_until_deadline(|socket, left| {
             socket
                 .set_write_timeout(Some(left))
                 .and_then(|()| socket.write(data))
@@ -258,7 +259,8 @@ impl Write for Wire {
     }
 }
 
-/// Return the error for a failure of the first call, whose usual cause is a wrong address or certificate.
+/// Return the error for a failure of the first call, whose usual cause is a wrong address or
+/// certificate.
 fn explain_first_fault(
     target: &Target,
     endpoint: &SockAddr,
@@ -268,7 +270,7 @@ fn explain_first_fault(
     let address = &target.address;
     let (details, is_broken) = match &fault {
         Fault::Io(error) if error.kind() != ErrorKind::TimedOut => {
-            match error.get_ref().and_then(|it| it.downcast_ref()) {
+            match error.get_ref().and_then(|inner| inner.downcast_ref()) {
                 Some(error) => (tls::explain_to_caller(error), true),
                 None if error.kind() == ErrorKind::UnexpectedEof => {
                     ("the server closed the connection".into(), true)
@@ -280,22 +282,29 @@ fn explain_first_fault(
         _ => return explain_fault(target, fault),
     };
     Exit::NoAnswer.because(match target.tls.as_ref().filter(|_| is_broken) {
-        Some(Tls { own_problem: Some(problem), .. }) => format!("no TLS connection to {address}: {problem}"),
-        Some(tls) if speaks_only_http2(endpoint, tls, until) => return explain_fault(target, Fault::Http2),
+        Some(Tls {
+            own_problem: Some(problem),
+            ..
+        }) => format!("no TLS connection to {address}: {problem}"),
+        Some(tls) if speaks_only_http2(endpoint, tls, until) => {
+            return explain_fault(target, Fault::Http2)
+        }
         Some(_) => format!(
-            "no TLS connection to {address}: check that --tls-ca signed the server's certificate, that the certificate \
-             contains the address (or set --tls-name), and that the server accepts your certificate (--tls-cert, \
-             --tls-key); the cause: {}",
+            "no TLS connection to {address}: check that --tls-ca signed the server's \
+             certificate, that the certificate contains the address (or set --tls-name), and that \
+             the server accepts your certificate (--tls-cert, --tls-key); the cause: {}",
             one_line(&details)
         ),
         None => format!(
-            "{address} doesn't answer as expected: check that this is the server's --admin-listen, and add --tls-ca \
-             FILE if it uses TLS; for a ticketing-server, use ticketing-admin; the cause: {details}"
+            "{address} doesn't answer as expected: check that this is the server's \
+             --admin-listen, and add --tls-ca FILE if it uses TLS; for a ticketing-server, use \
+             ticketing-admin; the cause: {details}"
         ),
     })
 }
 
-/// gRPC ends a handshake that doesn't offer HTTP/2. Otherwise it sends its settings at once, unlike ticketingd.
+/// gRPC ends a handshake that doesn't offer HTTP/2. Otherwise it sends its settings at once, unlike
+/// ticketingd.
 fn speaks_only_http2(endpoint: &SockAddr, tls: &Tls, until: Instant) -> bool {
     let stream = Wire::open(endpoint, until).and_then(|wire| Ok(secure(wire, tls, b"h2")?));
     let response = stream
@@ -306,7 +315,9 @@ fn speaks_only_http2(endpoint: &SockAddr, tls: &Tls, until: Instant) -> bool {
 fn explain_fault(target: &Target, fault: Fault) -> Error {
     let address = &target.address;
     Exit::NoAnswer.because(match fault {
-        Fault::Refused(code, text) => return Exit::Refused.because(refused(target, &code, one_line(&text))),
+        Fault::Refused(code, text) => {
+            return Exit::Refused.because(refused(target, &code, one_line(&text)))
+        }
         Fault::CantConnect(error) => {
             let advice = match error.kind() {
                 ErrorKind::ConnectionRefused | ErrorKind::NotFound => {
@@ -321,23 +332,26 @@ fn explain_fault(target: &Target, fault: Fault) -> Error {
             format!("can't connect to {address} ({}){advice}", explain(&error))
         }
         Fault::Io(error) if error.kind() == ErrorKind::TimedOut => {
-            let is_name = matches!(address, Address::Tcp(host, _) if host.parse::<IpAddr>().is_err());
+            let is_name =
+                matches!(address, Address::Tcp(host, _) if host.parse::<IpAddr>().is_err());
             format!(
-                "{address} did not answer within {} s; the server may be suspended or busy{}; try: --timeout 60s",
+                "{address} did not answer within {} s; the server may be suspended or busy{}; \
+                 try: --timeout 60s",
                 target.timeout.as_millis() as f64 / 1e3,
                 if is_name { ", or DNS may be slow" } else { "" }
             )
         }
         Fault::Io(_) => format!(
-            "{address} went away before it finished answering, so the command may or may not have taken effect; check \
-             the server's log"
+            "{address} went away before it finished answering, so the command may or may not \
+             have taken effect; check the server's log"
         ),
         Fault::Http2 => format!(
-            "{address} speaks gRPC, as ticketing-server does, but this tool is for ticketingd; use ticketing-admin, \
-             which takes the same words"
+            "{address} speaks gRPC, as ticketing-server does, but this tool is for ticketingd; \
+             use ticketing-admin, which takes the same words"
         ),
         Fault::Unexpected(what) => format!(
-            "{address} doesn't answer as expected, so the command may or may not have taken effect: {}",
+            "{address} doesn't answer as expected, so the command may or may not have taken \
+             effect: {}",
             one_line(&what)
         ),
     })
@@ -347,11 +361,17 @@ fn refused(target: &Target, code: &str, text: String) -> String {
     let address = &target.address;
     match (code, &target.secret) {
         ("unimplemented", _) => format!(
-            "{address} doesn't know this call; it may be another service or an older server; check that --address is \
-             the server's --admin-listen"
+            "{address} doesn't know this call; it may be another service or an older server; \
+             check that --address is the server's --admin-listen"
         ),
-        ("unauthenticated", Some(secret)) => format!("{text}. The secret came from {}", secret.source),
+        ("unauthenticated", Some(secret)) => {
+            format!("{text}. The secret came from {}", secret.source)
+        }
         _ if text.is_empty() => format!("{address} answered {}", code.to_uppercase()),
-        _ => text.replacen("; see: ticketing-admin ", &format!("; see: {} ", target.command), 1),
+        _ => text.replacen(
+            "; see: ticketing-admin ",
+            &format!("; see: {} ", target.command),
+            1,
+        ),
     }
 }

@@ -1,7 +1,9 @@
-//! `ticketingd admin`, a port of `ticketing_server/admin/cli`, with the same words, JSON and exit codes.
+//! `ticketingd admin`, which shares with `ticketing-admin` its commands, JSON and exit
+//! codes.
 //!
-//! `commands` lists the words, and `words` and `options` read them. `online` and `backup` call a server through
-//! `connect`. `offline` and `set_aside` work on the data directory of a stopped node.
+//! `commands` lists the words, and `words` and `options` read them. `online` and `backup` call a
+//! server through `connect`. `offline` and `set_aside` work on the data directory of a stopped
+//! node.
 
 mod backup;
 mod commands;

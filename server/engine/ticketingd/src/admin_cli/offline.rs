@@ -1,6 +1,7 @@
-//! The commands `restore`, `recover` and `grow`: a port of `offline.py`, which writes the same bytes.
+//! The commands `restore`, `recover` and `grow`.
 //!
-//! They work on a stopped node's data directory, and create a new cluster with that node as its only member.
+//! They work on a stopped node's data directory, and create a new cluster with that node as its
+//! only member.
 
 use std::io::{self, ErrorKind, IsTerminal, Read};
 use std::path::Path;
@@ -42,7 +43,8 @@ const COMPRESSORS: [(&str, &[u8]); 4] = [
     ("zstd", b"\x28\xb5\x2f\xfd"),
 ];
 const DRILL: &str =
-    "give the recovered node another cluster secret, because it can stop every node of the old cluster that it reaches";
+    "give the recovered node another cluster secret, because it can stop every node of the old \
+     cluster that it reaches";
 
 /// The state with which a new cluster begins.
 struct Start {
@@ -54,7 +56,8 @@ struct Start {
 
 /// Create a data directory from a backup. The node gets a new cluster id and node id.
 pub fn restore(options: &Options) -> Result<String, Error> {
-    let (path, slot) = (&options.data_dir, options.slot);
+    let path = &options.data_dir;
+    let slot = options.slot;
     let mut start = read_backup(options.backup.as_deref())?;
     let slots = options.slots.unwrap_or(start.meta.configuration.slots);
     if usize::from(slot) >= slots {
@@ -64,14 +67,12 @@ pub fn restore(options: &Options) -> Result<String, Error> {
         )));
     }
     with_store(path, |opened| {
-        let (
-            Restored {
-                hard_state,
-                snapshot,
-                entries,
-            },
-            cluster_id,
-        ) = (&opened.restored, &opened.store.identity.cluster_id);
+        let Restored {
+            hard_state,
+            snapshot,
+            entries,
+        } = &opened.restored;
+        let cluster_id = &opened.store.identity.cluster_id;
         if *hard_state != HardState::default()
             || snapshot.is_some()
             || !entries.is_empty()
@@ -100,28 +101,33 @@ pub fn recover(options: &Options) -> Result<String, Error> {
     };
     let start = open(path, |opened: &mut Opened| {
         let mut start = replay(opened, path)?;
-        let (slots, refusal) = (start.meta.configuration.slots, |why| {
-            Exit::Directory.because(quoted(path) + why)
-        });
+        let slots = start.meta.configuration.slots;
+        let refusal = |why| Exit::Directory.because(quoted(path) + why);
         // A paused server is recovered only to change its pause.
         if slots == 1 && founding::pause_left_ms(&start.replica) == 0 {
             return Err(refusal(
                 " belongs to a server without a cluster; just start it",
             ));
         }
-        let slot = start.meta.configuration.slot_of(opened.store.identity.node_id).ok_or_else(|| {
-            refusal(
-                " belongs to a node that was not a voter, so it may not know all tickets; use the directory of a voter",
-            )
-        })?;
+        let slot = start
+            .meta
+            .configuration
+            .slot_of(opened.store.identity.node_id)
+            .ok_or_else(|| {
+                refusal(
+                    " belongs to a node that was not a voter, so it may not know all tickets; use \
+                     the directory of a voter",
+                )
+            })?;
         if !options.yes {
-            let (tickets, Snapshot { index, term, .. }) =
-                (start.replica.table.tickets.len(), start.meta);
+            let tickets = start.replica.table.tickets.len();
+            let Snapshot { index, term, .. } = start.meta;
             return Err(Exit::Usage.because(format!(
-                "the node of slot {slot} has {tickets} tickets as of entry {index} of term {term}; use the node with \
-                 the highest term, and among those the highest entry. First stop all other nodes and keep them from \
-                 starting again, because the old and the new cluster could grant the same locks. Then add --yes. To \
-                 practise, {DRILL}"
+                "the node of slot {slot} has {tickets} tickets as of entry {index} of term \
+                 {term}; use the node with the highest term, and among those the highest entry. \
+                 First stop all other nodes and keep them from starting again, because the old \
+                 and the new cluster could grant the same locks. Then add --yes. To practise, \
+                 {DRILL}"
             )));
         }
         start.prepare(options)?;
@@ -136,10 +142,8 @@ pub fn recover(options: &Options) -> Result<String, Error> {
         remove_stop_files(&**opened.store.directory()).map_err(|error| failure(path, error))?;
         Ok(start)
     })?;
-    let (report, is_alone) = (
-        start.report("recovered", options),
-        start.meta.configuration.slots == 1,
-    );
+    let report = start.report("recovered", options);
+    let is_alone = start.meta.configuration.slots == 1;
     Ok(if options.json || is_alone {
         report
     } else {
@@ -149,9 +153,14 @@ pub fn recover(options: &Options) -> Result<String, Error> {
 
 /// Turn a stopped durable server into the first node of a new cluster.
 pub fn grow(options: &Options) -> Result<String, Error> {
-    let (path, slot, slots) = (&options.data_dir, options.slot, options.slots.unwrap_or(3));
+    let path = &options.data_dir;
+    let slot = options.slot;
+    let slots = options.slots.unwrap_or(3);
     if slots == 1 || usize::from(slot) >= slots {
-        let text = format!("--slots must be 3 or 5, and --slot must be lower (got --slots {slots} and --slot {slot})");
+        let text = format!(
+            "--slots must be 3 or 5, and --slot must be lower (got --slots {slots} and --slot \
+             {slot})"
+        );
         return Err(Exit::Usage.because(text));
     }
     must_exist(path)?;
@@ -159,14 +168,15 @@ pub fn grow(options: &Options) -> Result<String, Error> {
         let mut start = replay(opened, path)?;
         if start.meta.configuration.slots != 1 {
             return Err(Exit::Directory.because(format!(
-                "{} already belongs to a cluster of {}. A stopped node may lack tickets that the cluster has granted, \
-                 so change a cluster's size with `ticketingd admin snapshot` and `ticketingd admin restore --slots`",
+                "{} already belongs to a cluster of {}. A stopped node may lack tickets that the \
+                 cluster has granted, so change a cluster's size with `ticketingd admin snapshot` \
+                 and `ticketingd admin restore --slots`",
                 quoted(path),
                 start.meta.configuration.slots
             )));
         }
-        // A server without a cluster syncs each grant before it answers. Its log therefore has every ticket, and no
-        // grace period is needed.
+        // A server without a cluster syncs each grant before it answers. Its log therefore has
+        // every ticket, and no grace period is needed.
         start.found(opened, path, slot, slots, None)?;
         Ok(start)
     })?;
@@ -193,8 +203,8 @@ impl Start {
             >= STAMP_END
         {
             return Err(Exit::Directory.because(format!(
-                "a restart grace of {} is too long for the time in the snapshot; set a shorter --restart-grace, or use \
-                 another backup",
+                "a restart grace of {} is too long for the time in the snapshot; set a shorter \
+                 --restart-grace, or use another backup",
                 show_duration(grace_ms)
             )));
         }
@@ -204,7 +214,8 @@ impl Start {
         Ok(())
     }
 
-    /// Create a cluster with this node as its only member. `replaces` is as in `founding::write_start`.
+    /// Create a cluster with this node as its only member. `replaces` is as in
+    /// `founding::write_start`.
     fn found(
         &mut self,
         opened: &mut Opened,
@@ -220,7 +231,8 @@ impl Start {
         ] {
             if number >= end - 1 {
                 return Err(Exit::Directory.because(format!(
-                    "its {name} is {number}, which can't come from a real cluster; use another backup or node"
+                    "its {name} is {number}, which can't come from a real cluster; use another \
+                     backup or node"
                 )));
             }
         }
@@ -249,10 +261,12 @@ impl Start {
                 },
             ..
         } = &self.meta;
-        let (table, (slot, node_id), cluster_id) =
-            (&self.replica.table, members[0], hex(cluster_id));
-        let (tickets, waiters, last_token) =
-            (table.tickets.len(), table.waiters.len(), table.last_token);
+        let table = &self.replica.table;
+        let (slot, node_id) = members[0];
+        let cluster_id = hex(cluster_id);
+        let tickets = table.tickets.len();
+        let waiters = table.waiters.len();
+        let last_token = table.last_token;
         if options.json {
             let fields = Object::new()
                 .with_all([("index", index), ("term", term)])
@@ -273,15 +287,15 @@ impl Start {
         );
         if *slots > 1 {
             start += &format!(
-                " --slot {slot} --cluster …\ndo this on one node only: start the other slots with empty directories, \
-                 and they will join it"
+                " --slot {slot} --cluster …\ndo this on one node only: start the other slots \
+                 with empty directories, and they will join it"
             );
         }
         format!(
-            "{verb}: {tickets} tickets and {waiters} waiters as of entry {index} of term {term}\n\
-             the new cluster {cluster_id} has one member so far: node {node_id:016x} in slot {slot}\n\
-             its tokens are above {last_token}\n{}\n{start}\n\
-             if the node runs as a service, start that instead\n",
+            "{verb}: {tickets} tickets and {waiters} waiters as of entry {index} of term \
+             {term}\nthe new cluster {cluster_id} has one member so far: node {node_id:016x} in \
+             slot {slot}\nits tokens are above {last_token}\n{}\n{start}\nif the node runs as a \
+             service, start that instead\n",
             self.about_grace()
         )
     }
@@ -364,14 +378,16 @@ fn replay(opened: &Opened, path: &Path) -> Result<Start, Error> {
 
 fn bad_log(path: &Path, problem: &str) -> Error {
     Exit::Directory.because(format!(
-        "the log in {} can't be used ({problem}); use another node, or a backup (ticketingd admin restore)",
+        "the log in {} can't be used ({problem}); use another node, or a backup (ticketingd \
+         admin restore)",
         quoted(path)
     ))
 }
 
 /// Read a backup from a file, or from standard input if `path` is None.
 fn read_backup(path: Option<&Path>) -> Result<Start, Error> {
-    let (name, mut data) = (path.map_or("standard input".into(), quoted), Vec::new());
+    let name = path.map_or("standard input".into(), quoted);
+    let mut data = Vec::new();
     let read = match path {
         Some(path) => std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut data)),
         None if io::stdin().is_terminal() => {
@@ -395,13 +411,20 @@ fn read_backup(path: Option<&Path>) -> Result<Start, Error> {
         return Err(Exit::Directory.because(text));
     }
     Start::read(&data).map_err(|problem| {
-        let problem = if data.is_empty() { "it is empty" } else { &problem };
+        let problem = if data.is_empty() {
+            "it is empty"
+        } else {
+            &problem
+        };
         Exit::Directory.because(match snapshot_file::is_newer(&data) {
             true => format!(
-                "--snapshot: {name} is from a newer release; restore it with that release, or use a backup from before \
-                 the upgrade"
+                "--snapshot: {name} is from a newer release; restore it with that release, or \
+                 use a backup from before the upgrade"
             ),
-            false => format!("--snapshot must be a file from `ticketingd admin snapshot` (got {name}: {problem})"),
+            false => format!(
+                "--snapshot must be a file from `ticketingd admin snapshot` (got {name}: \
+                 {problem})"
+            ),
         })
     })
 }

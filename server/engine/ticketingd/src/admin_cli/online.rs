@@ -188,13 +188,11 @@ pub fn release_prefix(options: &Options) -> Result<String, Error> {
             count - TICKETS_SHOWN
         ),
     };
-    let (state, what) = (
-        state_line(&state),
-        format!(
-            "{} under {}",
-            counted(found.len(), "ticket"),
-            readable(&options.key)
-        ),
+    let state = state_line(&state);
+    let what = format!(
+        "{} under {}",
+        counted(found.len(), "ticket"),
+        readable(&options.key)
     );
     Ok(match options.yes {
         true => format!("{state}{table}released {what}\n"),
@@ -246,13 +244,11 @@ fn release_all(calls: &Calls, found: &[Ticket], reason: &str) -> Result<Vec<Tick
 }
 
 pub fn transfer(options: &Options) -> Result<String, Error> {
-    let (calls, request) = (
-        open(options, TIMEOUT_S)?,
-        TransferLeadRequest {
-            slot: options.to,
-            reason: options.reason.clone(),
-        },
-    );
+    let calls = open(options, TIMEOUT_S)?;
+    let request = TransferLeadRequest {
+        slot: options.to,
+        reason: options.reason.clone(),
+    };
     let TransferLeadResponse { state } = calls.call(Method::TransferLead, &request)?;
     let text = format!(
         "leadership is being transferred; `{} status` shows the new leader",

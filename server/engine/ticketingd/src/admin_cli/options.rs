@@ -57,7 +57,7 @@ impl Options {
         let text = || {
             value
                 .to_str()
-                .map(|it| trimmed(it).to_owned())
+                .map(|text| trimmed(text).to_owned())
                 .ok_or_else(|| must_be("valid UTF-8", value, ""))
         };
         match name {
@@ -139,12 +139,12 @@ fn number(value: &OsStr, kind: Kind, takes: &str) -> Result<u64, String> {
 fn guesses(text: &str) -> Vec<String> {
     let is_number = |text: &str| {
         text.chars()
-            .all(|it| it.is_ascii_digit() || ".,".contains(it))
+            .all(|letter| letter.is_ascii_digit() || ".,".contains(letter))
     };
     // A lone `M` may mean months.
     let lower = if text
         .strip_suffix('M')
-        .is_some_and(|it| is_number(it.trim()))
+        .is_some_and(|number| is_number(number.trim()))
     {
         text
     } else {
@@ -210,7 +210,8 @@ pub fn path(value: &OsStr) -> Result<PathBuf, String> {
     })
 }
 
-/// Refuse a data directory if the data may be in another, whose name still has the padding or quotes of an env file.
+/// Refuse a data directory if the data may be in another, whose name still has the padding or
+/// quotes of an env file.
 pub fn refuse_stray_directory(written: &Path, meant: &Path) -> Result<(), Error> {
     let is_padded = written.to_str().is_some_and(|text| trimmed(text) != text) && written.is_dir();
     let Some(stray) = is_padded
@@ -219,7 +220,8 @@ pub fn refuse_stray_directory(written: &Path, meant: &Path) -> Result<(), Error>
     else {
         return Ok(());
     };
-    let (old, new) = (shell_word(&stray), shell_word(meant));
+    let old = shell_word(&stray);
+    let new = shell_word(meant);
     let problem = format!(
         "the directory {} may hold live tickets, but the name is {}",
         quoted(&stray),
@@ -229,8 +231,9 @@ pub fn refuse_stray_directory(written: &Path, meant: &Path) -> Result<(), Error>
         Err(_) => format!("--data-dir: {problem}\n  try: mv {old} {new}"),
         // The stray directory may be inside the other one, so it has to move out first.
         Ok(_) => format!(
-            "--data-dir: {problem}, which exists too. Keep the one that the server used last; this command keeps the \
-             first\n  try: mv {old} {new}.moved && mv {new} {new}.unused && mv {new}.moved {new}"
+            "--data-dir: {problem}, which exists too. Keep the one that the server used last; \
+             this command keeps the first\n  try: mv {old} {new}.moved && mv {new} {new}.unused \
+             && mv {new}.moved {new}"
         ),
     }))
 }
@@ -239,10 +242,8 @@ fn lookalike(meant: &Path) -> Option<PathBuf> {
     if meant.is_dir() && meant.read_dir().ok()?.next().is_some() {
         return None;
     }
-    let (name, siblings) = (
-        meant.file_name()?.to_str()?,
-        Path::new(".").join(meant.parent()?).read_dir().ok()?,
-    );
+    let name = meant.file_name()?.to_str()?;
+    let siblings = Path::new(".").join(meant.parent()?).read_dir().ok()?;
     let names = siblings
         .flatten()
         .filter_map(|entry| entry.file_name().into_string().ok());

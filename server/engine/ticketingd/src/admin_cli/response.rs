@@ -36,7 +36,8 @@ fn unexpected(what: impl ToString) -> Fault {
 /// The body of a successful response.
 pub struct Body<R> {
     input: BufReader<R>,
-    /// What is left of the body or of its current chunk. None means everything until the connection ends.
+    /// What is left of the body or of its current chunk. None means everything until the connection
+    /// ends.
     left: Option<u64>,
     has_more_chunks: bool,
 }
@@ -44,7 +45,8 @@ pub struct Body<R> {
 impl<R: Read> Body<R> {
     /// Read the head of a response, which must have this content type.
     pub fn begin(input: R, content_type: &str) -> Result<Self, Fault> {
-        let (mut input, mut head) = (BufReader::new(input), Vec::new());
+        let mut input = BufReader::new(input);
+        let mut head = Vec::new();
         // Another protocol may never send the end of a line.
         match input.fill_buf()? {
             [_, _, _, 4, 0, 0, 0, 0, 0, ..] => return Err(Fault::Http2),
@@ -80,7 +82,7 @@ impl<R: Read> Body<R> {
         let left = if has_more_chunks {
             Some(0)
         } else {
-            header("content-length").and_then(|it| it.parse().ok())
+            header("content-length").and_then(|length| length.parse().ok())
         };
         let mut body = Body {
             input,
@@ -145,7 +147,8 @@ impl<R: Read> Read for Body<R> {
             else {
                 return Err(ErrorKind::InvalidData.into());
             };
-            (self.left, self.has_more_chunks) = (Some(size), size > 0);
+            self.left = Some(size);
+            self.has_more_chunks = size > 0;
         }
         let Some(left) = &mut self.left else {
             return self.input.read(buffer);
@@ -179,7 +182,7 @@ fn refusal(json: &[u8]) -> Fault {
         !code.is_empty()
             && code
                 .bytes()
-                .all(|it| it.is_ascii_alphabetic() || it == b'_')
+                .all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
     };
     match text_field(json, "code").filter(is_code) {
         Some(code) => Fault::Refused(
@@ -190,7 +193,8 @@ fn refusal(json: &[u8]) -> Fault {
     }
 }
 
-/// Return the first string with this name in a JSON text, at any depth. That is all that a Connect error needs.
+/// Return the first string with this name in a JSON text, at any depth. That is all that a Connect
+/// error needs.
 fn text_field(json: &[u8], name: &str) -> Option<String> {
     let mut rest = std::str::from_utf8(json).ok()?;
     loop {
@@ -208,7 +212,8 @@ fn text_field(json: &[u8], name: &str) -> Option<String> {
 
 /// Decode a string whose opening quote has been read. Return it, and what follows it.
 fn string(text: &str) -> Option<(String, &str)> {
-    let (mut units, mut letters) = (Vec::new(), text.chars());
+    let mut units = Vec::new();
+    let mut letters = text.chars();
     loop {
         let letter = match letters.next()? {
             '"' => return Some((String::from_utf16_lossy(&units), letters.as_str())),

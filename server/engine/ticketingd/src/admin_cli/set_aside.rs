@@ -1,7 +1,7 @@
 //! The command `set-aside`, which empties a data directory without deleting anything.
 //!
-//! The files stay on their file system, so the directory may be a mount point. `spec/FORMATS.md` explains the order
-//! of the steps.
+//! The files stay on their file system, so the directory may be a mount point. `spec/FORMATS.md`
+//! explains the order of the steps.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -51,8 +51,9 @@ pub fn set_aside(options: &Options) -> Result<String, Error> {
     let to = path.join(SET_ASIDE_FOLDER).join(&number);
     if !options.yes {
         return Err(Exit::Usage.because(format!(
-            "{} would move to {}, and a server would then start here without tickets. That is safe only if the other \
-             nodes have a leader, or if you restore or recover next. To do it, add --yes",
+            "{} would move to {}, and a server would then start here without tickets. That is \
+             safe only if the other nodes have a leader, or if you restore or recover next. To do \
+             it, add --yes",
             counted(names.len(), "file"),
             quoted(to)
         )));

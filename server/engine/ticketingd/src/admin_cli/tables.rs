@@ -1,5 +1,5 @@
-//! Formats a server's answers as tables or JSON. In JSON, tokens and ids are strings, because many parsers can't
-//! represent such large numbers exactly.
+//! Formats a server's answers as tables or JSON. In JSON, tokens and ids are strings, because many
+//! parsers can't represent such large numbers exactly.
 
 use ring::digest::{digest, SHA256};
 use ticketing_node::fields::hex;
@@ -52,14 +52,15 @@ pub fn state_line(state: &Option<AppliedState>) -> String {
         cluster_time_ms,
         leader,
     } = state.clone().unwrap_or_default();
-    let (mode, role) = (
-        name(MODES, mode).unwrap_or("?"),
-        name(ROLES, role).unwrap_or("?"),
-    );
+    let mode = name(MODES, mode).unwrap_or("?");
+    let role = name(ROLES, role).unwrap_or("?");
     let slot = slot.map_or(String::new(), |slot| format!(", slot {slot}"));
     let leader =
         non_empty(escape(&leader)).map_or(String::new(), |leader| format!(", leader {leader}"));
-    format!("{mode}: {role}{slot}, term {term}, index {index}, cluster time {cluster_time_ms}ms{leader}\n")
+    format!(
+        "{mode}: {role}{slot}, term {term}, index {index}, cluster time \
+         {cluster_time_ms}ms{leader}\n"
+    )
 }
 
 /// Return an object whose first field is the node's state.
@@ -104,7 +105,8 @@ pub trait Listed: Sized {
             if has_limits { " LIMIT" } else { "" }
         ));
         let rows = items.iter().map(|item| {
-            let (mut row, (keys, limit)) = (item.cells(), item.keys_and_limit());
+            let mut row = item.cells();
+            let (keys, limit) = item.keys_and_limit();
             let limit = if limit == HOLDER_LIMIT_SHARED.into() {
                 "shared".into()
             } else {
@@ -134,11 +136,9 @@ impl Listed for Ticket {
     const HEAD: &str = "TOKEN HELD LEFT NAME PEER CLIENT";
 
     fn cells(&self) -> Vec<String> {
-        let (held, left, peer) = (
-            duration(self.held_ms),
-            duration(self.left_ms),
-            readable(self.peer.as_bytes()),
-        );
+        let held = duration(self.held_ms);
+        let left = duration(self.left_ms);
+        let peer = readable(self.peer.as_bytes());
         let name = client_name(&self.name, &self.last_name);
         vec![
             self.token.to_string(),
@@ -219,7 +219,8 @@ pub fn status_table(status: &StatusResponse) -> String {
     let mut rows = Vec::new();
     let mut add = |name: &str, text: String| rows.push(vec![name.into(), text]);
     if let Some(pause) = &status.grants_paused {
-        let (left, why) = (duration(pause.left_ms), defused(pause.why.as_bytes()));
+        let left = duration(pause.left_ms);
+        let why = defused(pause.why.as_bytes());
         add(
             "grants paused",
             format!("for another {left}, because {why}"),
@@ -244,7 +245,10 @@ pub fn status_table(status: &StatusResponse) -> String {
             format!("{tickets}, of which {shared} are shared"),
         ),
     }
-    add("waiters", format!("{waiters_attached} attached, {waiters_held_back} held back, {waiters_detached} detached"));
+    let waiters = format!(
+        "{waiters_attached} attached, {waiters_held_back} held back, {waiters_detached} detached"
+    );
+    add("waiters", waiters);
     add("longest queue", status.longest_queue.to_string());
     add("oldest waiter", duration(status.oldest_waiter_age_ms));
     add("connections", status.connections.to_string());
@@ -294,7 +298,8 @@ fn table_version(status: &StatusResponse) -> String {
     format!("{}{}", status.table_version, waits.unwrap_or_default())
 }
 
-/// Return what identifies the server or cluster to clients, or None if the cluster hasn't been created yet.
+/// Return what identifies the server or cluster to clients, or None if the cluster hasn't been
+/// created yet.
 fn fingerprint(status: &StatusResponse) -> Option<String> {
     let hashed = match status
         .state

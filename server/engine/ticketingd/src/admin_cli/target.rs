@@ -63,12 +63,13 @@ impl Target {
         if options.tls_cert.is_some() != options.tls_key.is_some() {
             return Err(Exit::Usage.because("--tls-cert and --tls-key must be used together"));
         }
-        let (address, secret) = (address(options)?, secret(options)?);
+        let address = address(options)?;
+        let secret = secret(options)?;
         let is_tls = options.tls || options.tls_ca.is_some() || options.tls_cert.is_some();
         if secret.is_some() && !is_tls && !address.is_local() {
             return Err(Exit::Usage.because(format!(
-                "without TLS, others could read the secret on its way to {address}; try: --tls-ca FILE, with the \
-                 authority that signed the server's certificate"
+                "without TLS, others could read the secret on its way to {address}; try: \
+                 --tls-ca FILE, with the authority that signed the server's certificate"
             )));
         }
         let tls = is_tls.then(|| tls(options, &address)).transpose()?;
@@ -153,7 +154,8 @@ fn address(options: &Options) -> Result<Address, Error> {
             (_, Some((_, port))) if port.parse::<u16>().is_err() => ": the port must be 0 to 65535",
             _ => ": the host must be an IP address, or a name in ASCII",
         };
-        let (cause, text) = (about_quotes(text.as_ref()).unwrap_or(cause), quoted(text));
+        let cause = about_quotes(text.as_ref()).unwrap_or(cause);
+        let text = quoted(text);
         Exit::Usage.because(format!(
             "{called} must be host:port, [v6]:port or unix:/path (got {text}{cause})"
         ))
@@ -161,17 +163,15 @@ fn address(options: &Options) -> Result<Address, Error> {
 }
 
 fn secret(options: &Options) -> Result<Option<Bearer>, Error> {
-    let (text, file) = (
-        variable(ADMIN_SECRET_VARIABLE),
-        variable(SECRET_FILE_VARIABLE),
-    );
+    let text = variable(ADMIN_SECRET_VARIABLE);
+    let file = variable(SECRET_FILE_VARIABLE);
     let has_file = !trimmed(&file.to_string_lossy()).is_empty();
     let wrong = |called: &str, why: String| Exit::Usage.because(format!("{called}: {why}"));
     let (called, path) = match &options.secret_file {
         Some(path) => ("--secret-file", path.clone()),
         None if !text.is_empty() => {
             let found = Secret::new("default", text.as_encoded_bytes())
-                .and_then(|it| fit_for_headers(vec![it]));
+                .and_then(|secret| fit_for_headers(vec![secret]));
             let note = match about_quotes(&text) {
                 Some(_) => ", whose quotes count as part of the secret".into(),
                 None if has_file => format!(", which overrides {SECRET_FILE_VARIABLE}"),
@@ -216,16 +216,19 @@ fn tls(options: &Options, address: &Address) -> Result<Tls, Error> {
         Some(path) => read("--tls-ca", path, pem::certificates)?,
         None => system_authorities()?,
     };
-    let (mut own, mut own_problem) = (None, None);
+    let mut own = None;
+    let mut own_problem = None;
     if let (Some(cert_path), Some(key_path)) = (&options.tls_cert, &options.tls_key) {
         let key = read("--tls-key", key_path, |content| {
             pem::key(content).map(|_| content.to_vec())
         })?;
         let chain = read("--tls-cert", cert_path, pem::certificates)?;
-        let (cert, key_name) = (quoted(cert_path), quoted(key_path));
+        let cert = quoted(cert_path);
+        let key_name = quoted(key_path);
         own_problem = missing_purpose(&chain, Role::Client)
             .map(|why| format!("--tls-cert: {cert} {why}, so servers refuse it"));
-        // The reference notices these problems only once it has failed to connect, and so exits with this code.
+        // The reference notices these problems only once it has failed to connect, and so exits
+        // with this code.
         let unusable =
             |why| Exit::NoAnswer.because(format!("no TLS connection to {address}: {why}"));
         own = Some(own_chain(chain, &key, "", &cert, &key_name).map_err(unusable)?);
@@ -275,7 +278,7 @@ fn system_authorities() -> Result<Vec<Certificate>, Error> {
             .find(|path| path.is_file())
     };
     if let Some(path) = std::env::var_os("SSL_CERT_FILE")
-        .filter(|it| !it.is_empty())
+        .filter(|path| !path.is_empty())
         .map(PathBuf::from)
         .or_else(usual)
     {

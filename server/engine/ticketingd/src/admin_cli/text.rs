@@ -14,7 +14,8 @@ const DETAILS_CHARS_MAX: usize = 300;
 
 /// Convert a key to bytes. `\xNN` stands for one byte, and everything else for itself.
 pub fn unescape(mut text: &[u8]) -> Vec<u8> {
-    let (mut key, digit) = (Vec::new(), |byte: u8| char::from(byte).to_digit(16));
+    let mut key = Vec::new();
+    let digit = |byte: u8| char::from(byte).to_digit(16);
     while let [first, rest @ ..] = text {
         let escaped = match *text {
             [b'\\', b'x', high, low, ..] => digit(high)
@@ -73,9 +74,10 @@ pub fn one_line(text: &str) -> String {
 fn is_invisible(letter: char) -> bool {
     (letter.is_whitespace() && !letter.is_ascii())
         || matches!(u32::from(letter),
-            0xAD | 0x600..=0x605 | 0x61C | 0x6DD | 0x70F | 0x890 | 0x891 | 0x8E2 | 0x180E | 0x200B..=0x200F
-            | 0x202A..=0x202E | 0x2060..=0x206F | 0xFEFF | 0xFFF9..=0xFFFB | 0x110BD | 0x110CD | 0x13430..=0x1343F
-            | 0x1BCA0..=0x1BCA3 | 0x1D173..=0x1D17A | 0xE0001 | 0xE0020..=0xE007F)
+            0xAD | 0x600..=0x605 | 0x61C | 0x6DD | 0x70F | 0x890 | 0x891 | 0x8E2 | 0x180E
+            | 0x200B..=0x200F | 0x202A..=0x202E | 0x2060..=0x206F | 0xFEFF | 0xFFF9..=0xFFFB
+            | 0x110BD | 0x110CD | 0x13430..=0x1343F | 0x1BCA0..=0x1BCA3 | 0x1D173..=0x1D17A
+            | 0xE0001 | 0xE0020..=0xE007F)
 }
 
 /// Format a client's label so that it can't hide characters or imitate the next column.
@@ -89,15 +91,14 @@ pub fn label(label: &str) -> String {
             '\u{200c}' | '\u{200d}' => !(is_foreign(at.wrapping_sub(1)) && is_foreign(at + 1)),
             _ => is_invisible(letter),
         };
-        Some(letter.to_string()).map(|it| {
-            if is_deceptive {
-                json_word(it.as_bytes())
-            } else {
-                it
-            }
-        })
+        let text = letter.to_string();
+        if is_deceptive {
+            json_word(text.as_bytes())
+        } else {
+            text
+        }
     });
-    or_dash(shown.flatten().collect())
+    or_dash(shown.collect())
 }
 
 pub fn or_dash(text: String) -> String {
@@ -137,13 +138,11 @@ pub fn align(rows: &[Vec<String>]) -> String {
             .max()
             .unwrap_or(0)
     };
-    let (widths, mut table) = (
-        Vec::from_iter((0..rows[0].len() - 1).map(widest)),
-        String::new(),
-    );
+    let widths = Vec::from_iter((0..rows[0].len() - 1).map(widest));
+    let mut table = String::new();
     for row in rows {
-        for (cell, room) in row.iter().zip(&widths) {
-            _ = write!(table, "{cell}{:1$}", "", room - width(cell) + 2);
+        for (cell, column_width) in row.iter().zip(&widths) {
+            _ = write!(table, "{cell}{:1$}", "", column_width - width(cell) + 2);
         }
         table += &row[widths.len()];
         table.truncate(table.trim_end().len());
@@ -152,10 +151,12 @@ pub fn align(rows: &[Vec<String>]) -> String {
     table
 }
 
-/// Lay an object out like Python's `json.dumps(indent=2)`, with only ASCII.
+/// Lay an object out with one item per line, indented by two spaces, and with only ASCII.
 pub fn indented(object: &Object) -> String {
-    let (mut out, mut depth, mut is_text, mut letters) =
-        (String::new(), 0, false, object.chars().peekable());
+    let mut out = String::new();
+    let mut depth = 0;
+    let mut is_text = false;
+    let mut letters = object.chars().peekable();
     let new_line = |out: &mut String, depth: usize| _ = write!(out, "\n{:1$}", "", 2 * depth);
     while let Some(letter) = letters.next() {
         match letter {

@@ -1,5 +1,5 @@
-//! Splits the command line by the rules of Python's argparse. Unlike lexopt, those never take a flag for the value of
-//! another, so `--reason --yes` is an error.
+//! Splits the command line by the rules of Python's argparse. Unlike lexopt, those never take a
+//! flag for the value of another, so `--reason --yes` is an error.
 
 use std::ffi::{OsStr, OsString};
 
@@ -25,7 +25,7 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Parsed, Error> {
         let (name, attached) = split(&word);
         let flag = known
             .iter()
-            .find(|it| takes_flags && it.0.starts_with('-') && it.0 == name);
+            .find(|known| takes_flags && known.0.starts_with('-') && known.0 == name);
         let (name, value) = match (flag, word.to_str().filter(|_| takes_flags)) {
             (Some(&&Word(name, "", ..)), _) if attached.is_some() => {
                 return Err(wrong(command, format!("argument {name}: takes no value")));
@@ -60,7 +60,7 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Parsed, Error> {
             }
             _ => match known
                 .iter()
-                .find(|it| !it.0.starts_with('-') && !given.contains(&it.0))
+                .find(|known| !known.0.starts_with('-') && !given.contains(&known.0))
             {
                 Some(argument) if !(takes_flags && is_flag(&word)) => (argument.0, word),
                 _ => {
@@ -88,7 +88,7 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Parsed, Error> {
         command
             .required
             .iter()
-            .map(|it| it.0)
+            .map(|word| word.0)
             .filter(|name| !given.contains(name)),
         ", ",
     ) {

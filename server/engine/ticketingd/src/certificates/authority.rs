@@ -1,4 +1,4 @@
-//! Issues certificates (RFC 5280, section 4) with P-256 keys, like `authority.py` in the reference.
+//! Issues certificates (RFC 5280, section 4) with P-256 keys.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -15,8 +15,8 @@ use rustls::pki_types::DnsName;
 use crate::driver::os::system;
 use crate::settings::permissions::unreadable;
 use crate::settings::tls::certificate::{
-    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, KEY_USAGE,
-    PURPOSES, SERVER_AUTH, SUBJECT_KEY_ID,
+    ALTERNATIVE_NAMES, AUTHORITY_KEY_ID, BASIC_CONSTRAINTS, CLIENT_AUTH, COMMON_NAME, DNS_NAME,
+    IP_ADDRESS, KEY_USAGE, PURPOSES, SERVER_AUTH, SUBJECT_KEY_ID,
 };
 use crate::settings::tls::pem;
 
@@ -38,12 +38,12 @@ pub struct Host(Der);
 impl Host {
     pub fn parse(text: &str) -> Result<Self, String> {
         match text.parse() {
-            Ok(IpAddr::V4(address)) => Ok(Host(implicit(7, &address.octets()))),
-            Ok(IpAddr::V6(address)) => Ok(Host(implicit(7, &address.octets()))),
+            Ok(IpAddr::V4(address)) => Ok(Host(implicit(IP_ADDRESS, &address.octets()))),
+            Ok(IpAddr::V6(address)) => Ok(Host(implicit(IP_ADDRESS, &address.octets()))),
             _ if DnsName::try_from(text.strip_prefix("*.").unwrap_or(text)).is_ok()
                 && !text.ends_with('.') =>
             {
-                Ok(Host(implicit(2, text.as_bytes())))
+                Ok(Host(implicit(DNS_NAME, text.as_bytes())))
             }
             _ => Err(format!(
                 "--host must be a host name or an IP address, without a port (got {text:?})"
@@ -107,9 +107,13 @@ impl Authority {
         let own = pem::certificates(&read(certificate_path)?)
             .map_err(|why| format!("{certificate_path:?} {why}"))?;
         let key = pem::key(&read(key_path)?).map_err(|why| format!("{key_path:?} {why}"))?;
-        let key = EcdsaKeyPair::from_pkcs8(&SIGNING, key.secret_der(), &SystemRandom::new()).map_err(|_| {
-            format!("{key_path:?} must be a P-256 key in PKCS #8; for other keys, use ticketing-server certificates")
-        })?;
+        let key = EcdsaKeyPair::from_pkcs8(&SIGNING, key.secret_der(), &SystemRandom::new())
+            .map_err(|_| {
+                format!(
+                    "{key_path:?} must be a P-256 key in PKCS #8; for other keys, use \
+                     ticketing-server certificates"
+                )
+            })?;
         if own[0].key != key.public_key().as_ref() {
             return Err(format!(
                 "{key_path:?} does not belong to {certificate_path:?}"

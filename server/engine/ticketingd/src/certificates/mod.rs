@@ -25,7 +25,9 @@ const ISSUED_FILES: [&str; 4] = ["server.pem", "server.key", "client.pem", "clie
 
 /// Create the files that the remaining words ask for, and return what to print.
 pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
-    let (mut folder, mut names, mut renews) = (None, Vec::new(), false);
+    let mut folder = None;
+    let mut names = Vec::new();
+    let mut renews = false;
     while let Some(word) = words.next()? {
         match word {
             Arg::Long("help") | Arg::Short('h') => return Ok(USAGE.into()),
@@ -34,7 +36,7 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
                     .value()?
                     .string()?
                     .split(',')
-                    .map(|it| trimmed(it).to_owned()),
+                    .map(|name| trimmed(name).to_owned()),
             ),
             Arg::Long("renew") => renews = true,
             Arg::Value(word) if folder.is_none() => folder = Some(PathBuf::from(word)),
@@ -42,7 +44,8 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
         }
     }
     let Some(folder) = folder.filter(|_| !names.is_empty()) else {
-        let text = "certificates needs a directory and --host\n  try: ticketingd certificates certs --host localhost";
+        let text = "certificates needs a directory and --host\n  try: ticketingd certificates \
+                    certs --host localhost";
         return Err(Failure::Settings(text.into()));
     };
     let hosts = names
@@ -76,8 +79,8 @@ pub fn run(words: &mut lexopt::Parser) -> Result<String, Failure> {
         };
         _ = writeln!(
             io::stderr(),
-            "ticketingd: warning: the authority in ca.pem {verb} on {date}, and its certificates don't work after \
-             that day; make a new authority in another directory"
+            "ticketingd: warning: the authority in ca.pem {verb} on {date}, and its certificates \
+             don't work after that day; make a new authority in another directory"
         );
     }
     Ok(format!(
@@ -110,8 +113,8 @@ fn check_files(folder: &Path, renews: bool) -> Result<(), String> {
         ))
     } else if !renews && !present.is_empty() {
         Err(format!(
-            "{folder} already contains {}\n  try: another directory, or --renew, which keeps the authority and \
-             replaces the other certificates",
+            "{folder} already contains {}\n  try: another directory, or --renew, which keeps the \
+             authority and replaces the other certificates",
             present.join(", ")
         ))
     } else {
@@ -119,14 +122,18 @@ fn check_files(folder: &Path, renews: bool) -> Result<(), String> {
     }
 }
 
-/// Write all new files before replacing an old one, so that a full disk leaves no key without its certificate.
+/// Write all new files before replacing an old one, so that a full disk leaves no key without its
+/// certificate.
 fn save(folder: &Path, credentials: &[(&str, Credential)]) -> Result<(), String> {
     let failed =
         |path: &Path, error: io::Error| format!("{} can't be written: {error}", path.display());
     fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
-    let files = credentials
-        .iter()
-        .flat_map(|(stem, it)| [(stem, "pem", &it.certificate), (stem, "key", &it.key)]);
+    let files = credentials.iter().flat_map(|(stem, credential)| {
+        [
+            (stem, "pem", &credential.certificate),
+            (stem, "key", &credential.key),
+        ]
+    });
     let files = Vec::from_iter(files.map(|(stem, kind, text)| {
         let draft = format!(".making-{}-{stem}.{kind}", std::process::id());
         (
@@ -141,7 +148,7 @@ fn save(folder: &Path, credentials: &[(&str, Credential)]) -> Result<(), String>
             .map_err(|error| failed(path, error))
     });
     let replace = |(draft, path, _): &(PathBuf, PathBuf, _)| {
-        fs::rename(draft, path).map_err(|it| failed(path, it))
+        fs::rename(draft, path).map_err(|error| failed(path, error))
     };
     let result = written.and_then(|()| files.iter().try_for_each(replace));
     result.inspect_err(|_| {
@@ -151,7 +158,8 @@ fn save(folder: &Path, credentials: &[(&str, Credential)]) -> Result<(), String>
     })
 }
 
-/// Create a file with the owner and mode of the one that it will replace, so that the server can still read it.
+/// Create a file with the owner and mode of the one that it will replace, so that the server can
+/// still read it.
 #[cfg(unix)]
 fn create(draft: &Path, replaced: &Path) -> io::Result<File> {
     use std::os::unix::fs::{fchown, MetadataExt, OpenOptionsExt, PermissionsExt};

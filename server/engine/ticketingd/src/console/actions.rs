@@ -1,4 +1,5 @@
-//! Carries out the console's actions as calls of administration, so they have the same checks and log lines.
+//! Carries out the console's actions as calls of administration, so they have the same checks and
+//! log lines.
 
 use prost::Message;
 use ticketing_node::logger::readable;
@@ -20,16 +21,16 @@ pub struct Action {
 }
 
 impl Action {
-    /// `caller` identifies the user in the log. `method` is `ForceRelease`, `TransferLead` or `Drain`.
+    /// `caller` identifies the user in the log. `method` is `ForceRelease`, `TransferLead` or
+    /// `Drain`.
     pub fn parse(
         method: Method,
         query: &str,
         caller: String,
         core: &impl Backend,
     ) -> Result<Self, Refusal> {
-        let (given, invalid) = (Parameters(query), |text: String| {
-            Code::InvalidArgument.because(text)
-        });
+        let given = Parameters(query);
+        let invalid = |text: String| Code::InvalidArgument.because(text);
         let reason = given.text("reason").trim().to_owned();
         if !(1..=REASON_CHARS_MAX).contains(&reason.chars().count()) {
             return Err(invalid(format!(

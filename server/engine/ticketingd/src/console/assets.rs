@@ -1,4 +1,4 @@
-//! Embeds the reference's static files.
+//! Embeds the console's static files, which both servers share.
 
 #[derive(Debug, PartialEq)]
 pub struct Asset {
@@ -8,9 +8,10 @@ pub struct Asset {
 }
 
 /// With Trusted Types, not even a bug in a script can cause a key to be rendered as HTML.
-pub const POLICY: &str = "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src \
-                          'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-                          require-trusted-types-for 'script'; trusted-types 'none'\r\n";
+pub const POLICY: &str =
+    "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
+     img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'\r\n";
 
 macro_rules! assets {
     ($($content_type:literal: $($name:literal),+;)+) => {
@@ -28,7 +29,8 @@ static ASSETS: &[Asset] = assets! {
     "text/css; charset=utf-8": "console.css";
     "image/svg+xml": "icon.svg";
     "text/javascript; charset=utf-8":
-        "actions.js", "chart.js", "dom.js", "format.js", "main.js", "parts.js", "server.js", "views.js";
+        "actions.js", "chart.js", "dom.js", "format.js", "main.js", "parts.js", "server.js",
+        "views.js";
 };
 
 pub fn at(path: &str) -> Option<&'static Asset> {

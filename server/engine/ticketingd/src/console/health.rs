@@ -1,4 +1,4 @@
-//! Sums up the health of the server or its cluster, in the words of the reference's `web/health.py`.
+//! Sums up the health of the server or its cluster for the top of the console.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,8 @@ const LAG_MAX_NS: u64 = 100 * MS;
 
 /// Return `good`, `warning` or `bad`, and the text at the top of the console.
 pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
-    let (node, pause) = (host.core.report(host.now), host.core.pause(host.now));
+    let node = host.core.report(host.now);
+    let pause = host.core.pause(host.now);
     if host.core.is_stopping() {
         return ("warning", "This server is shutting down.".into());
     }
@@ -54,16 +55,18 @@ fn cluster(status: &ClusterStatus) -> (&'static str, String) {
     };
     let members = || status.members.iter();
     let up = members()
-        .filter(|it| it.is_up && it.kind == Kind::Voter)
+        .filter(|member| member.is_up && member.kind == Kind::Voter)
         .count();
-    let slots = BTreeSet::from_iter(members().map(|it| it.slot)).len();
+    let slots = BTreeSet::from_iter(members().map(|member| member.slot)).len();
     let (level, text) = if up == slots {
         (
             "good",
             format!("All {up} nodes are up, and node {leader} leads."),
         )
     } else {
-        let down = match &Vec::from_iter(members().filter(|it| !it.is_up).map(|it| it.slot))[..] {
+        let down = members().filter(|member| !member.is_up);
+        let down_slots = Vec::from_iter(down.map(|member| member.slot));
+        let down = match &down_slots[..] {
             [slot] => format!("Node {slot} isn't"),
             slots => format!("Nodes {} aren't", joined(slots, " and ")),
         };
@@ -74,8 +77,8 @@ fn cluster(status: &ClusterStatus) -> (&'static str, String) {
     };
     match joined(
         members()
-            .filter(|it| it.blocks_upgrade)
-            .map(|it| format!("node {}", it.slot)),
+            .filter(|member| member.blocks_upgrade)
+            .map(|member| format!("node {}", member.slot)),
         " and ",
     ) {
         old if old.is_empty() => (level, text),

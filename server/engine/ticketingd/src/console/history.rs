@@ -1,4 +1,4 @@
-//! Records recent activity for the console's charts, as the reference's `web/history.py` does.
+//! Records recent activity for the console's charts.
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -48,7 +48,8 @@ impl History {
         self.json.take();
     }
 
-    /// Return one list per series, oldest first. A value is null if nobody waited, or if the counters were reset.
+    /// Return one list per series, oldest first. A value is null if nobody waited, or if the
+    /// counters were reset.
     pub fn json(&self) -> &Object {
         let series = |value: &dyn Fn(usize) -> Option<f64>| {
             Vec::from_iter((1..self.samples.len()).map(value))
@@ -58,9 +59,12 @@ impl History {
                 .with("interval_s", INTERVAL_NS / SECOND)
                 .with(
                     "requests_per_s",
-                    series(&|at| self.rate(at, |it| it.requests)),
+                    series(&|at| self.rate(at, |sample| sample.requests)),
                 )
-                .with("grants_per_s", series(&|at| self.rate(at, |it| it.grants)))
+                .with(
+                    "grants_per_s",
+                    series(&|at| self.rate(at, |sample| sample.grants)),
+                )
                 .with(
                     "tickets",
                     series(&|at| Some(self.samples[at].tickets as f64)),
@@ -75,7 +79,8 @@ impl History {
     }
 
     fn rate(&self, at: usize, counter: fn(&Sample) -> u64) -> Option<f64> {
-        let (before, after) = (&self.samples[at - 1], &self.samples[at]);
+        let before = &self.samples[at - 1];
+        let after = &self.samples[at];
         let count = counter(after).checked_sub(counter(before))?;
         Some((count as f64 * 1e11 / (after.time_ns - before.time_ns) as f64).round() / 100.0)
     }
@@ -94,8 +99,13 @@ impl History {
 
 /// Estimate a histogram's quantile in seconds, up to the highest bound. Return None if it is empty.
 pub fn quantile(bounds_ns: &[u64], counts: &[u64], share: f64) -> Option<f64> {
-    let wanted = share * Some(counts.iter().sum::<u64>()).filter(|&total| total > 0)? as f64;
-    let (mut below, mut lower_ns) = (0.0, 0.0);
+    let total: u64 = counts.iter().sum();
+    if total == 0 {
+        return None;
+    }
+    let wanted = share * total as f64;
+    let mut below = 0.0;
+    let mut lower_ns = 0.0;
     for (bound_ns, count) in bounds_ns
         .iter()
         .zip(counts)
@@ -106,7 +116,8 @@ pub fn quantile(bounds_ns: &[u64], counts: &[u64], share: f64) -> Option<f64> {
                 ((lower_ns + (bound_ns - lower_ns) * (wanted - below) / count) / 1e3).round() / 1e6,
             );
         }
-        (below, lower_ns) = (below + count, bound_ns);
+        below += count;
+        lower_ns = bound_ns;
     }
     Some(lower_ns / 1e9)
 }
@@ -119,13 +130,12 @@ mod tests {
 
     #[test]
     fn rates_and_waits_come_from_the_differences_and_a_reset_leaves_a_gap() {
-        let (mut history, mut totals, table) = (
-            History::default(),
-            Totals::default(),
-            Table::new(0, Limits([0; 9])),
-        );
+        let mut history = History::default();
+        let mut totals = Totals::default();
+        let table = Table::new(0, Limits([0; 9]));
         for (at, (requests, slow_waits)) in (0..).zip([(100, 5), (151, 5), (151, 15), (1, 1)]) {
-            (totals.results[0][0], totals.waits[0].counts[10]) = (requests, slow_waits);
+            totals.results[0][0] = requests;
+            totals.waits[0].counts[10] = slow_waits;
             history.add(&table, &totals, at * INTERVAL_NS);
             assert!(history.json().contains("\"tickets\": []") == (at == 0));
         }

@@ -1,6 +1,7 @@
-//! The console, with the files, data and actions of the reference's `web` package.
+//! The console: the files, data and actions of the server's web page.
 //!
-//! Nothing here does I/O. `http` decides who may ask, and `driver::http::console` steps the queries and actions.
+//! Nothing here does I/O. `http` decides who may ask, and `driver::http::console` steps the queries
+//! and actions.
 
 pub mod actions;
 pub mod assets;

@@ -36,7 +36,8 @@ pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
 /// Replace each `mark` that has two hexadecimal digits after it with their byte.
 fn decoded(text: &str, mark: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
+    let mut bytes = Vec::new();
+    let mut rest = text.as_bytes();
     while let Some(plain) = rest.split_first() {
         let marked = rest
             .strip_prefix(mark.as_bytes())

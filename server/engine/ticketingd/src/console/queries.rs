@@ -1,4 +1,4 @@
-//! Answers the console's queries, with the fields of the reference's `web/queries.py`.
+//! Answers the console's queries: the overview, a page of keys, and one key's holders and waiters.
 
 use ticketing_node::dispatcher::Mode;
 use ticketing_node::fields::hex;
@@ -49,7 +49,7 @@ impl Query {
         let cursor = |name| {
             given
                 .number(name)
-                .map(|it: Option<i128>| it.unwrap_or(0).clamp(0, u64::MAX.into()) as u64)
+                .map(|number: Option<i128>| number.unwrap_or(0).clamp(0, u64::MAX.into()) as u64)
         };
         Ok(match view {
             View::Overview => Query::Overview,
@@ -145,7 +145,8 @@ impl Running {
         history: &History,
         actions_off: &str,
     ) -> Option<Object> {
-        let (core, table) = (&*host.core, host.core.view().table());
+        let core = &*host.core;
+        let table = host.core.view().table();
         match self {
             Running::Overview {
                 cursor,
@@ -199,7 +200,9 @@ fn overview(
     history: &History,
     actions_off: &str,
 ) -> Object {
-    let (core, table, (level, sentence)) = (&*host.core, host.core.view().table(), health(host));
+    let core = &*host.core;
+    let table = host.core.view().table();
+    let (level, sentence) = health(host);
     let oldest = table
         .waiters
         .get(table.line.first)
@@ -221,13 +224,14 @@ fn overview(
     .with("oldest_waiter", oldest.as_ref().map(status::waiter))
     .with(
         "sync_p99_s",
-        syncs.and_then(|it| quantile(&it.bounds_ns, &it.counts, 0.99)),
+        syncs.and_then(|syncs| quantile(&syncs.bounds_ns, &syncs.counts, 0.99)),
     )
     .with("history", history.json())
 }
 
 fn keys(host: &Host<impl Backend>, search: &mut Search) -> Object {
-    let (table, (mut keys, after)) = (host.core.view().table(), search.take_page());
+    let table = host.core.view().table();
+    let (mut keys, after) = search.take_page();
     keys.retain(|key| table.keys.get(table.keys.find(key)).is_some());
     Object::new()
         .with(
@@ -267,12 +271,11 @@ fn one_key(
 }
 
 fn row(host: &Host<impl Backend>, key: &[u8]) -> Object {
-    let (table, now) = (
-        host.core.view().table(),
-        host.core.view().mode.table_time(host.now),
-    );
+    let table = host.core.view().table();
+    let now = host.core.view().mode.table_time(host.now);
     let cell = table.keys.find(key);
-    let ((holder_count, mut holders), queue) = (table.holders_of(cell, 0), queue_of(table, cell));
+    let (holder_count, mut holders) = table.holders_of(cell, 0);
+    let queue = queue_of(table, cell);
     let oldest = holders.next();
     let limit = oldest.map(|number| {
         table
@@ -289,7 +292,7 @@ fn row(host: &Host<impl Backend>, key: &[u8]) -> Object {
         .with("waiters_detached", queue.map_or(0, |queue| queue.detached))
         .with(
             "waited_s",
-            first.map(|it| status::seconds(now.saturating_sub(it.arrived_ns) / MS)),
+            first.map(|waiter| status::seconds(now.saturating_sub(waiter.arrived_ns) / MS)),
         )
 }
 

@@ -1,4 +1,5 @@
-//! Finds a page of keys in steps, between which the table serves its clients. It keeps only that page.
+//! Finds a page of keys in steps, between which the table serves its clients. It keeps only that
+//! page.
 
 use std::collections::{BinaryHeap, HashSet};
 
@@ -27,7 +28,8 @@ pub struct Search {
     first: BinaryHeap<Ranked>,
     /// The cell at which the scan goes on.
     cursor: u32,
-    /// The last token and join number that were looked at in that cell. One key can take many steps.
+    /// The last token and join number that were looked at in that cell. One key can take many
+    /// steps.
     seen: (u64, u64),
 }
 
@@ -46,21 +48,24 @@ impl Search {
 
     /// Look at a few more keys. Return whether the scan is finished.
     pub fn step(&mut self, table: &Table) -> bool {
-        let (begin, mut looks) = (self.cursor, 0);
+        let begin = self.cursor;
+        let mut looks = 0;
         for (cell, key) in table.keys.iter_from(begin) {
             if cell != self.cursor {
-                (self.cursor, self.seen) = (cell, (0, 0));
+                self.cursor = cell;
+                self.seen = (0, 0);
             }
             if cell - begin >= LOOKS_PER_STEP {
                 return false;
             }
             let has_text =
                 self.text.is_empty() || key.windows(self.text.len()).any(|part| part == self.text);
-            match if has_text {
+            let is_match = if has_text {
                 Some(true)
             } else {
                 self.has_client(table, cell, &mut looks)
-            } {
+            };
+            match is_match {
                 Some(true) => self.offer(key, queue_of(table, cell).map_or(0, Queue::len)),
                 Some(false) => {}
                 None => return false,
@@ -69,7 +74,8 @@ impl Search {
         true
     }
 
-    /// Whether one of the clients holds or waits for a key. None if this step has no looks left to find out.
+    /// Whether one of the clients holds or waits for a key. None if this step has no looks left to
+    /// find out.
     fn has_client(&mut self, table: &Table, cell: u32, looks: &mut u32) -> Option<bool> {
         if self.clients.is_empty() {
             return Some(false);
@@ -84,8 +90,8 @@ impl Search {
             .flat_map(|queue| queue.attached_after(joined));
         let waiters = queue.map(|number| &table.waiters[number]);
         let all = holders
-            .map(|it| (it.client, it.token, 0))
-            .chain(waiters.map(|it| (it.client, 0, it.joined)));
+            .map(|ticket| (ticket.client, ticket.token, 0))
+            .chain(waiters.map(|waiter| (waiter.client, 0, waiter.joined)));
         for (client, token, joined) in all {
             if self.clients.contains(&client) {
                 return Some(true);
@@ -155,9 +161,8 @@ mod tests {
 
     #[test]
     fn many_keys_take_several_steps_and_the_memory_of_one_page() {
-        let (mut table, key) = (Table::new(0, Limits([0; 9])), |number: u64| {
-            format!("{number:05}").into_bytes()
-        });
+        let mut table = Table::new(0, Limits([0; 9]));
+        let key = |number: u64| format!("{number:05}").into_bytes();
         for number in (0..MANY).rev() {
             let cell = table.keys.find_or_add(&key(number));
             table.hold(Names::One(cell), 1, number, 1000, 0);

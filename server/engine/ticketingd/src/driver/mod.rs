@@ -1,5 +1,12 @@
 //! The event loop. In each turn, it reads a bounded share from each connection that has input, runs
 //! the dispatcher once, and writes once to each connection that has output.
+//!
+//! Throughout the driver, `now` and all deadlines in nanoseconds are readings of `clock_ns`.
+//!
+//! A node checks its leader lease against one reading per turn, taken after the reads and before
+//! the writes. So the lease decides whether a reply is *made*, not when it leaves: a stall or a
+//! full socket can delay it, just as the network can. A late grant is still committed, but its own
+//! lease may have ended, which is what fencing tokens guard against.
 
 mod clients;
 pub mod core;
@@ -41,11 +48,12 @@ use crate::settings::Settings;
 
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;
-/// The most that the time between two turns counts for in a client's timeout. The rest of a longer gap
-/// is a stall: the process was stopped, or its machine was paused.
+/// The most that the time between two turns counts for in a client's timeout. The rest of a longer
+/// gap is a stall: the process was stopped, or its machine was paused.
 const GAP_NS_MAX: u64 = 1500 * MS;
 /// How long a leader that is stopping waits for another node to take over.
 const TRANSFER_NS: u64 = 1500 * MS;
+/// The reported loop lag is the worst of this many ticks.
 const LAG_SAMPLES: usize = 20;
 const EVENTS_MAX: usize = 1024;
 
@@ -59,13 +67,21 @@ pub struct Server<C> {
     web: Web,
     /// None if the admin port is closed.
     admin: Option<Box<Admin>>,
-    watcher: (Sender<()>, Receiver<Update>),
+    /// Asks the thread that watches the secret, access and TLS files to read them at once.
+    reload_requests: Sender<()>,
+    /// What that thread has found.
+    file_updates: Receiver<Update>,
+    /// Decides when to return freed memory to the system.
     trims: Trims,
+    /// Scratch space for reading from clients and peers.
     buffer: Vec<u8>,
+    /// When the next turn must begin even without an event.
     due_ns: u64,
+    /// When `tick` runs next.
     tick_ns: u64,
     /// If the next turn ends after this time, the server has stalled since then.
     stalls_at_ns: u64,
+    /// How late the recent ticks were.
     lags_ns: [u64; LAG_SAMPLES],
 }
 
@@ -86,12 +102,14 @@ struct PeerPort {
     tls: Option<Tls>,
 }
 
-/// The steps that differ between memory mode and a node. A server is one or the other from its start.
+/// The steps that differ between memory mode and a node. A server is one or the other from its
+/// start.
 pub trait EventLoop {
     /// Wait until there is something to do or a signal arrives, and do one turn.
     fn turn(&mut self) -> Result<(), Failure>;
 
-    /// Hand over any leadership, stop accepting connections, and ask all clients to leave in the next turn.
+    /// Hand over any leadership, stop accepting connections, and ask all clients to leave in the
+    /// next turn.
     fn drain(&mut self) -> Result<(), Failure>;
 
     /// Close all connections without sending anything more, and finish the queued writes.
@@ -123,7 +141,7 @@ impl EventLoop for Server<MemoryDispatcher<Socket>> {
             return Ok(());
         };
         let bytes = self.read_clients(busy, now);
-        // A lease must not begin before its request was read.
+        // A ticket's lease must not begin before its request was read.
         let now = clock_ns();
         self.discount_stall(now);
         self.due_ns = self.core.end_turn(now).min(self.tick_ns);
@@ -161,7 +179,7 @@ impl Server<NodeDriver> {
                 .web
                 .listeners
                 .iter()
-                .map(|it| &it.address)
+                .map(|listener| &listener.address)
                 .filter(|_| settings.status.has_console);
             peers.own_console = console::announced(listening, cluster);
             peers.protection = cluster.protection(&settings.access.secrets, settings.tls.as_ref());
@@ -200,7 +218,8 @@ impl Server<NodeDriver> {
         }
     }
 
-    /// If this node leads a cluster, transfer the leadership, and wait a moment for the next leader.
+    /// If this node leads a cluster, transfer the leadership, and wait a moment for the next
+    /// leader.
     fn hand_over(&mut self) -> Result<(), Failure> {
         if self.core.begin_hand_over() {
             let until_ns = clock_ns() + TRANSFER_NS;
@@ -222,9 +241,10 @@ impl EventLoop for Server<NodeDriver> {
         };
         self.read_peers();
         self.read_clients(busy, now);
-        // A lease must not begin before its request was read.
+        // A ticket's lease must not begin before its request was read.
         let now = clock_ns();
-        if let (Some(stall_ns), Some(peers)) = (self.discount_stall(now), self.core.peers_mut()) {
+        let stall_ns = self.discount_stall(now);
+        if let (Some(stall_ns), Some(peers)) = (stall_ns, self.core.peers_mut()) {
             peers.discount_stall(stall_ns);
         }
         self.due_ns = self.core.end_turn(now)?.min(self.tick_ns);
@@ -258,7 +278,8 @@ impl<C: Core> Server<C> {
         log: Logger,
         core: impl FnOnce(Arc<Waker>) -> Result<C, Failure>,
     ) -> Result<(Self, PeerPort), Failure> {
-        let (mut pems, mut expiries) = (Vec::new(), Vec::new());
+        let mut pems = Vec::new();
+        let mut expiries = Vec::new();
         let mut load = |name, files: &Option<TlsFiles>| -> Result<_, Failure> {
             let Some(files) = files else { return Ok(None) };
             let read = files.read()?;
@@ -305,9 +326,10 @@ impl<C: Core> Server<C> {
                 Interest::READABLE,
             )?;
         }
-        let watcher = Watcher::new(settings.access.clone(), settings.door_files(), pems);
+        let watcher = Watcher::new(settings.access.clone(), settings.privileged_files(), pems);
         web.process.failing = watcher.files().map(|file| (file, false)).collect();
         let now = clock_ns();
+        let (reload_requests, file_updates) = watcher.start(move || _ = waker.wake())?;
         let server = Server {
             core,
             clients: Clients {
@@ -323,7 +345,8 @@ impl<C: Core> Server<C> {
             peer_addresses,
             web,
             admin,
-            watcher: watcher.start(move || _ = waker.wake())?,
+            reload_requests,
+            file_updates,
             trims: Trims::default(),
             buffer: vec![0; PART_BYTES],
             due_ns: now,
@@ -346,8 +369,11 @@ impl<C: Core> Server<C> {
             .admin
             .as_ref()
             .map_or(&[][..], |admin| &admin.listeners);
-        [&self.clients.listeners, &self.web.listeners, admin]
-            .map(|all| all.iter().map(|it| it.address.clone()).collect())
+        [&self.clients.listeners, &self.web.listeners, admin].map(|all| {
+            all.iter()
+                .map(|listener| listener.address.clone())
+                .collect()
+        })
     }
 
     pub fn has_connections(&self) -> bool {
@@ -385,10 +411,11 @@ impl<C: Core> Server<C> {
     /// Have the secret, access and TLS files read again.
     pub fn reload(&self) {
         system::notify("RELOADING=1");
-        _ = self.watcher.0.send(());
+        _ = self.reload_requests.send(());
     }
 
-    /// Wait until there is something to do, and note the events. Return the time, or None after a signal.
+    /// Wait until there is something to do, and note the events. Return the time, or None after a
+    /// signal.
     fn wait(&mut self) -> Result<Option<u64>, Failure> {
         let timeout = Duration::from_nanos(self.due_ns.saturating_sub(clock_ns()));
         match self.poll.poll(&mut self.events, Some(timeout)) {
@@ -403,7 +430,8 @@ impl<C: Core> Server<C> {
         Ok(Some(now))
     }
 
-    /// Return how many bytes of requests were read. `busy` clients had input left from the last turn.
+    /// Return how many bytes of requests were read. `busy` clients had input left from the last
+    /// turn.
     fn read_clients(&mut self, busy: usize, now: u64) -> usize {
         self.clients
             .read_handshakes(&mut self.core, &mut self.buffer, now);
@@ -415,10 +443,12 @@ impl<C: Core> Server<C> {
         bytes
     }
 
-    /// If the server has stalled, keep that out of the connections' timeouts, and return for how long.
+    /// If the server has stalled, keep that out of the connections' timeouts, and return for how
+    /// long.
     fn discount_stall(&mut self, now: u64) -> Option<u64> {
-        let stall_ns =
-            now.checked_sub(std::mem::replace(&mut self.stalls_at_ns, now + GAP_NS_MAX))?;
+        let stalled_at_ns = self.stalls_at_ns;
+        self.stalls_at_ns = now + GAP_NS_MAX;
+        let stall_ns = now.checked_sub(stalled_at_ns)?;
         self.core.dispatcher().discount_stall(stall_ns, now);
         self.web.discount_stall(stall_ns);
         if let Some(admin) = &mut self.admin {
@@ -492,8 +522,8 @@ impl<C: Core> Server<C> {
                     self.clients.queues.offer(self.core.dispatcher(), handle);
                 }
                 Source::Client(_) => {}
-                Source::Visitor(number) => self.web.on_event(number, event),
-                Source::Caller(number) => {
+                Source::Http(number) => self.web.on_event(number, event),
+                Source::Admin(number) => {
                     if let Some(admin) = &mut self.admin {
                         admin.on_event(number, event);
                     }
@@ -508,10 +538,10 @@ impl<C: Core> Server<C> {
                 Source::Thread => has_updates = true,
             }
         }
-        while let Some(update) = has_updates
-            .then(|| self.watcher.1.try_recv().ok())
-            .flatten()
-        {
+        if !has_updates {
+            return;
+        }
+        while let Ok(update) = self.file_updates.try_recv() {
             let Server {
                 core,
                 clients,
@@ -533,7 +563,8 @@ impl<C: Core> Server<C> {
 
     fn tick(&mut self, now: u64) {
         self.lags_ns.rotate_left(1);
-        self.lags_ns[0] = now - std::mem::replace(&mut self.tick_ns, now + TICK_NS);
+        self.lags_ns[0] = now - self.tick_ns;
+        self.tick_ns = now + TICK_NS;
         self.web.process.loop_lag_ns = self.lags_ns.into_iter().max().unwrap_or(0);
         // Input piles up in the kernel without any turn seeing it.
         self.core.dispatcher().expect_buffered(|socket| {

@@ -1,6 +1,7 @@
 //! The service's settings file: the check at each start, and the command `ticketingd environment`.
 //!
-//! The server never takes a setting from this file. systemd sets the variables, so that drop-ins work.
+//! The server never takes a setting from this file. systemd sets the variables, so that drop-ins
+//! work.
 
 mod reader;
 mod slips;
@@ -18,10 +19,11 @@ use crate::settings::error::{wrong, Checked};
 use crate::settings::lines;
 use crate::settings::sources::{variable, Given};
 
-/// Names the file that the unit has opened as standard input. The server's user may not be able to open it, and only
-/// the exit code of the main process can keep systemd from trying again.
+/// Names the file that the unit has opened as standard input. The server's user may not be able to
+/// open it, and only the exit code of the main process can keep systemd from trying again.
 const ON_STDIN_VARIABLE: &str = "TICKETING_ENVIRONMENT_ON_STDIN";
-/// The settings that keep the data or keep callers out. Each has its spellings, and the setting that makes it matter.
+/// The settings that keep the data or keep callers out. Each has its spellings, and the setting
+/// that makes it matter.
 const GUARDS: [(&[&str], Option<&str>); 9] = [
     (&["data-dir"], None),
     (&["secret-file", "secret"], None),
@@ -56,18 +58,26 @@ pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
             explain(&error)
         )]);
     }
-    let slips = slips::find(&String::from_utf8_lossy(&content));
-    let warnings = Vec::from_iter(slips.iter().map(|slip| format!("{path}, {}", slip.text)));
+    let mistakes = slips::find(&String::from_utf8_lossy(&content));
+    let warnings = Vec::from_iter(
+        mistakes
+            .iter()
+            .map(|mistake| format!("{path}, {}", mistake.text)),
+    );
     let is_set = |name: &str| {
         let text = flags.flag(name).map(String::from).or_else(|| {
-            std::env::var_os(variable(name)).map(|it| it.to_string_lossy().into_owned())
+            std::env::var_os(variable(name)).map(|value| value.to_string_lossy().into_owned())
         });
-        text.is_some_and(|it| !["", "off"].contains(&trimmed(&it)))
+        text.is_some_and(|text| !["", "off"].contains(&trimmed(&text)))
     };
-    let unset = GUARDS
-        .iter()
-        .filter(|(names, needs)| needs.is_none_or(is_set) && !names.iter().any(|it| is_set(it)));
-    let is_lost = |name: &str| slips.iter().any(|slip| slip.lost == Some(variable(name)));
+    let unset = GUARDS.iter().filter(|(names, needs)| {
+        needs.is_none_or(is_set) && !names.iter().any(|name| is_set(name))
+    });
+    let is_lost = |name: &str| {
+        mistakes
+            .iter()
+            .any(|mistake| mistake.lost == Some(variable(name)))
+    };
     let Some(&name) = unset
         .flat_map(|(names, _)| *names)
         .find(|name| is_lost(name))
@@ -89,7 +99,13 @@ pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
 /// Run `ticketingd environment`, and return what to print.
 pub fn run(words: &[OsString]) -> Result<Option<String>, Failure> {
     match words {
-        _ if words.iter().take(2).any(|it| it == "--help" || it == "-h") => Ok(Some(USAGE.into())),
+        _ if words
+            .iter()
+            .take(2)
+            .any(|word| word == "--help" || word == "-h") =>
+        {
+            Ok(Some(USAGE.into()))
+        }
         [command, path] if command == "check" => match report(path.as_ref(), &read(path.as_ref())?)
         {
             found if found.is_empty() => Ok(None),
@@ -132,8 +148,8 @@ fn read(path: &Path) -> Checked<String> {
         .map_err(|why| lines::refusal("FILE", path, "lines of NAME=value", why))?;
     let file = String::from_utf8_lossy(&content).into_owned();
     // systemd accepts any encoding in comments.
-    let is_garbled = |it: &reader::Statement| {
-        it.value.is_some() && it.text.contains(char::REPLACEMENT_CHARACTER)
+    let is_garbled = |statement: &reader::Statement| {
+        statement.value.is_some() && statement.text.contains(char::REPLACEMENT_CHARACTER)
     };
     if file.contains('\0')
         || (file.as_bytes() != content && reader::statements(&file).iter().any(is_garbled))
@@ -149,12 +165,14 @@ fn read(path: &Path) -> Checked<String> {
 fn report(path: &Path, file: &str) -> Vec<String> {
     slips::find(file)
         .iter()
-        .map(|slip| format!("{}, {}", path.display(), slip.text))
+        .map(|mistake| format!("{}, {}", path.display(), mistake.text))
         .collect()
 }
 
 fn data_dir(path: &Path) -> Checked<String> {
-    let (file, name, mut given) = (read(path)?, variable("data-dir"), Given::default());
+    let file = read(path)?;
+    let name = variable("data-dir");
+    let mut given = Given::default();
     let value = reader::variables(&file)
         .remove(name.as_str())
         .unwrap_or_default();

@@ -22,15 +22,21 @@ impl Statement<'_> {
         let is_name = self
             .name
             .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || it == b'_');
-        self.value
-            .as_deref()
-            .filter(|_| is_name && self.name.starts_with(|it: char| !it.is_ascii_digit()))
+            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        self.value.as_deref().filter(|_| {
+            is_name
+                && self
+                    .name
+                    .starts_with(|letter: char| !letter.is_ascii_digit())
+        })
     }
 }
 
 pub fn statements(file: &str) -> Vec<Statement<'_>> {
-    let (mut found, mut rest, mut line, mut follows_backslash) = (Vec::new(), file, 1, false);
+    let mut found = Vec::new();
+    let mut rest = file;
+    let mut line = 1;
+    let mut follows_backslash = false;
     while !rest.is_empty() {
         let start = rest.trim_start_matches(BLANKS);
         let first;
@@ -72,7 +78,7 @@ pub fn line_ends(text: &str) -> usize {
 pub fn variables(file: &str) -> BTreeMap<&str, String> {
     statements(file)
         .iter()
-        .filter_map(|it| Some((it.name, it.assigned()?.to_owned())))
+        .filter_map(|statement| Some((statement.name, statement.assigned()?.to_owned())))
         .collect()
 }
 
@@ -81,14 +87,14 @@ fn take_value(rest: &mut &str) -> String {
     let mut value = String::new();
     loop {
         *rest = rest.trim_start_matches(BLANKS);
-        let Some(quote) = take(rest, |it| it == '"' || it == '\'') else {
+        let Some(quote) = take(rest, |letter| letter == '"' || letter == '\'') else {
             return value + &take_bare(rest);
         };
-        while let Some(letter) = take(rest, |_| true).filter(|&it| it != quote) {
+        while let Some(letter) = take(rest, |_| true).filter(|&letter| letter != quote) {
             if (quote, letter) != ('"', '\\') {
                 value.push(letter);
-            } else if take(rest, |it| it == '\n').is_none() && !rest.is_empty() {
-                value.push(take(rest, |it| "\"\\`$".contains(it)).unwrap_or('\\'));
+            } else if take(rest, |letter| letter == '\n').is_none() && !rest.is_empty() {
+                value.push(take(rest, |letter| "\"\\`$".contains(letter)).unwrap_or('\\'));
             }
         }
     }
@@ -99,16 +105,16 @@ fn take_bare(rest: &mut &str) -> String {
     loop {
         let plain;
         (plain, *rest) = rest.split_at(rest.find(['\\', '\n', '\r']).unwrap_or(rest.len()));
-        if take(rest, |it| it == '\\').is_none() {
+        if take(rest, |letter| letter == '\\').is_none() {
             return value + plain.trim_end_matches(BLANKS);
         }
         value += plain;
-        value.extend(take(rest, |_| true).filter(|it| !LINE_ENDS.contains(it)));
+        value.extend(take(rest, |_| true).filter(|letter| !LINE_ENDS.contains(letter)));
     }
 }
 
 fn take(rest: &mut &str, is_wanted: impl Fn(char) -> bool) -> Option<char> {
-    let letter = rest.chars().next().filter(|&it| is_wanted(it))?;
+    let letter = rest.chars().next().filter(|&letter| is_wanted(letter))?;
     *rest = &rest[letter.len_utf8()..];
     Some(letter)
 }

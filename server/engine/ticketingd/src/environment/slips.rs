@@ -18,37 +18,39 @@ const OTHER_VARIABLES: [&str; 8] = [
 ];
 const TYPOS_MAX: usize = 2;
 
-pub struct Slip {
-    /// The line's number, and what is wrong. It has no value from the file, because that may be a secret.
+pub struct Mistake {
+    /// The line's number, and what is wrong. It has no value from the file, because that may be a
+    /// secret.
     pub text: String,
     /// The variable that the line was meant to set, and may leave unset.
     pub lost: Option<String>,
 }
 
-impl Slip {
+impl Mistake {
     fn new(line: usize, problem: &str) -> Self {
-        Slip {
+        Mistake {
             text: format!("line {line}: {problem}"),
             lost: None,
         }
     }
 
     fn losing(line: usize, name: &str, problem: &str) -> Self {
-        Slip {
+        Mistake {
             lost: Some(name.into()),
-            ..Slip::new(line, &format!("{name} {problem}"))
+            ..Mistake::new(line, &format!("{name} {problem}"))
         }
     }
 }
 
-pub fn find(file: &str) -> Vec<Slip> {
+pub fn find(file: &str) -> Vec<Mistake> {
     let known = Vec::from_iter(all_variables().chain(OTHER_VARIABLES.map(String::from)));
-    let (all, mut found) = (statements(file), Vec::new());
+    let all = statements(file);
+    let mut found = Vec::new();
     for (at, statement) in all.iter().enumerate() {
         found.extend(cut_in_two(statement, all.get(at + 1), &known).or_else(|| {
             match statement.assigned() {
                 None => dropped(statement, &known),
-                Some(value) if known.iter().any(|it| it == statement.name) => {
+                Some(value) if known.iter().any(|name| name == statement.name) => {
                     altered(statement, value, &all[at + 1..])
                 }
                 Some(_) => misnamed(statement, &known),
@@ -60,21 +62,25 @@ pub fn find(file: &str) -> Vec<Slip> {
 }
 
 /// Find a name that has an `=` or a line break inside it.
-fn cut_in_two(statement: &Statement, next: Option<&Statement>, known: &[String]) -> Option<Slip> {
+fn cut_in_two(
+    statement: &Statement,
+    next: Option<&Statement>,
+    known: &[String],
+) -> Option<Mistake> {
     let end = match &statement.value {
         Some(value) => value.split_once('=')?.0,
         None => next?.name,
     };
     let parts = [statement.name, end];
-    let meant = misspelled(&parts.concat(), known).filter(|it| !parts.contains(it))?;
-    Some(Slip::losing(
+    let meant = misspelled(&parts.concat(), known).filter(|name| !parts.contains(name))?;
+    Some(Mistake::losing(
         statement.line,
         meant,
         "is not set, because its name is misspelled or cut in two",
     ))
 }
 
-fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
+fn dropped(statement: &Statement, known: &[String]) -> Option<Mistake> {
     let &Statement { line, name, .. } = statement;
     let visible = trimmed(name);
     if visible.is_empty() || visible.starts_with(['#', ';']) {
@@ -84,8 +90,9 @@ fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
         .or_else(|| mentioned(name, known))
         .filter(|_| !visible.starts_with("//"))
     else {
-        // The line may hold the value of the data directory or of a secret, so don't suggest making it a comment.
-        return Some(Slip::new(
+        // The line may hold the value of the data directory or of a secret, so don't suggest making
+        // it a comment.
+        return Some(Mistake::new(
             line,
             "systemd ignores this line, because it isn't NAME=value",
         ));
@@ -96,16 +103,16 @@ fn dropped(statement: &Statement, known: &[String]) -> Option<Slip> {
             "save the file without a byte order mark, and type the name and its = again".into()
         }
     };
-    Some(Slip::losing(
+    Some(Mistake::losing(
         line,
         meant,
         &format!("is not set, because systemd ignores this line; {advice}"),
     ))
 }
 
-fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Option<Slip> {
+fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Option<Mistake> {
     if let Some(meant) = misspelled(name, known) {
-        return Some(Slip::losing(
+        return Some(Mistake::losing(
             line,
             meant,
             "is not set, because its name is misspelled",
@@ -115,21 +122,24 @@ fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Opti
     let problem = match mentioned(name, known) {
         Some(meant) => format!("the name is not a setting; did you mean {meant}?"),
         None if !name.to_uppercase().starts_with(PREFIX) => return None,
-        None if name.bytes().all(|it| it.is_ascii_uppercase() || it == b'_') => {
+        None if name
+            .bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte == b'_') =>
+        {
             format!("{name} is not a setting")
         }
         None => "the name is not a setting".into(),
     };
-    Some(Slip::new(line, &problem))
+    Some(Mistake::new(line, &problem))
 }
 
 /// Check a statement whose name is right.
-fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Slip> {
+fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Mistake> {
     let &Statement {
         line, name, text, ..
     } = statement;
     if statement.follows_backslash {
-        return Some(Slip::losing(
+        return Some(Mistake::losing(
             line,
             name,
             "is ignored before systemd 254; remove the backslash above it",
@@ -140,7 +150,7 @@ fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Sl
             .first()
             .is_some_and(|next| next.line == line + 1 && next.value.is_none())
     {
-        return Some(Slip::losing(
+        return Some(Mistake::losing(
             line,
             name,
             "is empty; write its value on the same line",
@@ -148,8 +158,8 @@ fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Sl
     }
     let last = later
         .iter()
-        .rfind(|it| it.name == name && it.value.is_some());
-    let problem = if let Some(last) = last.filter(|it| it.assigned() != Some(value)) {
+        .rfind(|other| other.name == name && other.value.is_some());
+    let problem = if let Some(last) = last.filter(|last| last.assigned() != Some(value)) {
         format!(
             "has no effect here, because line {} sets it again",
             last.line
@@ -158,7 +168,7 @@ fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Sl
         || text
             .lines()
             .skip(1)
-            .any(|it| it.trim_start().starts_with('#'))
+            .any(|line| line.trim_start().starts_with('#'))
     {
         "continues on the next line, because of an open quote or a backslash".into()
     } else if !name.ends_with("_SECRET") && (has_strays(value) || is_wrapped(text)) {
@@ -166,16 +176,16 @@ fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Sl
     } else {
         return None;
     };
-    Some(Slip::new(line, &format!("{name} {problem}")))
+    Some(Mistake::new(line, &format!("{name} {problem}")))
 }
 
 fn has_strays(value: &str) -> bool {
-    let is_stray = |it| "\"'`“”‘’;=".contains(it);
+    let is_stray = |letter| "\"'`“”‘’;=".contains(letter);
     value.starts_with(is_stray) || value.ends_with(is_stray) || value.ends_with(',')
 }
 
 /// Find the settings that have become part of another line's value.
-fn swallowed(statement: &Statement, known: &[String]) -> Vec<Slip> {
+fn swallowed(statement: &Statement, known: &[String]) -> Vec<Mistake> {
     let problem = format!(
         "is not set, because it is part of the value in line {}",
         statement.line
@@ -189,9 +199,11 @@ fn swallowed(statement: &Statement, known: &[String]) -> Vec<Slip> {
             let own_line = before
                 .rsplit(LINE_ENDS)
                 .next()
-                .filter(|it| !it.contains('#') && !it.starts_with(';'))?;
-            let name = known.iter().find(|it| own_line.trim_end().ends_with(*it))?;
-            Some(Slip::losing(
+                .filter(|line| !line.contains('#') && !line.starts_with(';'))?;
+            let name = known
+                .iter()
+                .find(|name| own_line.trim_end().ends_with(*name))?;
+            Some(Mistake::losing(
                 statement.line + line_ends(before),
                 name,
                 &problem,
@@ -200,31 +212,32 @@ fn swallowed(statement: &Statement, known: &[String]) -> Vec<Slip> {
     found.collect()
 }
 
-/// Return the variable that a name stands for, apart from its case, its punctuation, and its prefix or a few typos.
+/// Return the variable that a name stands for, apart from its case, its punctuation, and its prefix
+/// or a few typos.
 fn misspelled<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
     let written = letters(name);
-    let typos = |it: &str| match it.strip_prefix(PREFIX) {
+    let typos = |variable: &str| match variable.strip_prefix(PREFIX) {
         Some(short) if letters(short) == written => 0,
-        _ => strsim::osa_distance(&letters(it), &written),
+        _ => strsim::osa_distance(&letters(variable), &written),
     };
     known
         .iter()
         .map(String::as_str)
-        .min_by_key(|it| typos(it))
-        .filter(|it| typos(it) <= TYPOS_MAX)
+        .min_by_key(|variable| typos(variable))
+        .filter(|variable| typos(variable) <= TYPOS_MAX)
 }
 
 /// Return the variable whose name stands in a text.
 fn mentioned<'a>(text: &str, known: &'a [String]) -> Option<&'a str> {
     let mut words = text
         .split([' ', '\t', ':'])
-        .filter(|it| it.contains(['_', '-']) && !it.contains('/'));
+        .filter(|word| word.contains(['_', '-']) && !word.contains('/'));
     let whole = || {
         known
             .iter()
             .map(String::as_str)
-            .filter(|it| text.contains(it))
-            .max_by_key(|it| it.len())
+            .filter(|variable| text.contains(variable))
+            .max_by_key(|variable| variable.len())
     };
     words
         .find_map(|word| misspelled(word, known))
@@ -234,6 +247,6 @@ fn mentioned<'a>(text: &str, known: &'a [String]) -> Option<&'a str> {
 fn letters(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)
-        .map(|it| it.to_ascii_uppercase())
+        .map(|letter| letter.to_ascii_uppercase())
         .collect()
 }

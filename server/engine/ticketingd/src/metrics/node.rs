@@ -37,13 +37,17 @@ pub(super) fn write(page: &mut Page, node: &NodeReport, now: u64) {
     page.metric(m::RELAYED_CONNECTIONS)
         .is(redirects.relaying.relays);
     page.metric(m::WAL_BYTES).is(counts.wal_bytes);
-    page.metric(m::WAL_ROOM_BYTES).is(node.log_room_bytes);
-    for (metric, it) in [
+    page.metric(m::WAL_ROOM_BYTES).is(node.log_free_bytes);
+    for (metric, durations) in [
         (m::WAL_FSYNC_DURATION_SECONDS, &counts.fsyncs),
         (m::SNAPSHOT_DURATION_SECONDS, &counts.snapshots),
     ] {
-        page.metric(metric)
-            .buckets(&[], &it.bounds_ns, &it.counts, it.sum_ns);
+        page.metric(metric).buckets(
+            &[],
+            &durations.bounds_ns,
+            &durations.counts,
+            durations.sum_ns,
+        );
     }
 }
 
@@ -52,12 +56,16 @@ fn peers(page: &mut Page, status: &ClusterStatus, round_trips_ns: &[(u8, u64)]) 
         status
             .members
             .iter()
-            .filter(|it| it.node_id != Some(status.node_id) && it.kind != Kind::Learner)
+            .filter(|member| member.node_id != Some(status.node_id) && member.kind != Kind::Learner)
     };
-    page.metric(m::RAFT_PEER_UP)
-        .by("peer", others().map(|it| (it.slot, u8::from(it.is_up))));
-    page.metric(m::RAFT_PEER_LAG_ENTRIES)
-        .by("peer", others().filter_map(|it| Some((it.slot, it.lag?))));
+    page.metric(m::RAFT_PEER_UP).by(
+        "peer",
+        others().map(|member| (member.slot, u8::from(member.is_up))),
+    );
+    page.metric(m::RAFT_PEER_LAG_ENTRIES).by(
+        "peer",
+        others().filter_map(|member| Some((member.slot, member.lag?))),
+    );
     page.metric(m::RAFT_PEER_ROUND_TRIP_SECONDS).by(
         "peer",
         round_trips_ns.iter().map(|&(slot, ns)| (slot, seconds(ns))),

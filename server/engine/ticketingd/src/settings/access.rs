@@ -1,12 +1,13 @@
-//! Gives each secret the prefix of the keys that it may use, by the rules in `spec/access-files.txt`.
-//! No message shows a line of the file, because it may be a secret file that was given by mistake.
+//! Gives each secret the prefix of the keys that it may use, by the rules in
+//! `spec/access-files.txt`. No message shows a line of the file, because it may be a secret file
+//! that was given by mistake.
 
 use std::path::{Path, PathBuf};
 
 use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
-use super::doors::{Door, Privileged};
+use super::doors::{Privilege, Privileged};
 use super::error::Checked;
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
 use super::secrets;
@@ -42,11 +43,11 @@ impl Access {
             return Ok(self);
         }
         // Refusals show the prefix to clients.
-        if let Some(rule) = self
-            .rules
-            .iter()
-            .find(|rule| self.secrets.iter().any(|it| it.value == rule.prefix))
-        {
+        if let Some(rule) = self.rules.iter().find(|rule| {
+            self.secrets
+                .iter()
+                .any(|secret| secret.value == rule.prefix)
+        }) {
             return Err(format!(
                 "line {}: the prefix is a secret; is this the secret file?",
                 rule.line
@@ -62,7 +63,7 @@ impl Access {
                 twins.filter_map(|twin| Some((&twin.name, &self.rule_of(twin)?.prefix)));
             let first = ruled.next();
             if let Some(((one, _), (other, _))) =
-                first.and_then(|it| Some((it, ruled.find(|twin| twin.1 != it.1)?)))
+                first.and_then(|one| Some((one, ruled.find(|twin| twin.1 != one.1)?)))
             {
                 let advice = "give each name a secret of its own";
                 return Err(format!(
@@ -75,23 +76,24 @@ impl Access {
             .iter_mut()
             .zip(prefixes)
             .for_each(|(secret, prefix)| secret.prefix = prefix);
-        Door::ALL
-            .into_iter()
-            .try_for_each(|door| self.check_apart(door, &self.privileged[door as usize]))?;
+        Privilege::ALL.into_iter().try_for_each(|privilege| {
+            self.check_apart(privilege, &self.privileged[privilege as usize])
+        })?;
         Ok(self)
     }
 
-    /// Return an error if a restricted secret is one of these secrets, which open `door`.
-    pub fn check_apart(&self, door: Door, privileged: &[Secret]) -> Parsed<()> {
+    /// Return an error if a restricted secret is one of these secrets, which give `privilege`.
+    pub fn check_apart(&self, privilege: Privilege, privileged: &[Secret]) -> Parsed<()> {
         let mut restricted = self
             .secrets
             .iter()
             .filter(|secret| secret.prefix.as_deref() != Some(&[]));
-        match restricted.find(|secret| privileged.iter().any(|it| it.value == secret.value)) {
+        match restricted.find(|secret| privileged.iter().any(|other| other.value == secret.value)) {
             Some(Secret { name, .. }) => Err(format!(
-                "the secret '{name}' is restricted, but would also open {} (--{}); use another secret for that",
-                door.name(),
-                door.setting()
+                "the secret '{name}' is restricted, but would also open {} (--{}); use another \
+                 secret for that",
+                privilege.name(),
+                privilege.setting()
             )),
             None => Ok(()),
         }
@@ -101,7 +103,8 @@ impl Access {
     pub fn read_again(&self, is_reloadable: [bool; 2]) -> Contents {
         let secret_file = self.secret_file.as_deref().filter(|_| is_reloadable[0]);
         let access_file = self.access_file.as_deref().filter(|_| is_reloadable[1]);
-        let (secrets, rules) = (secret_file.map(secrets::read), access_file.map(read));
+        let secrets = secret_file.map(secrets::read);
+        let rules = access_file.map(read);
         (
             secrets.unwrap_or_else(|| Ok(self.secrets.clone())),
             rules.unwrap_or_else(|| Ok(self.rules.clone())),
@@ -149,7 +152,7 @@ impl Access {
         let unlisted = self
             .secrets
             .iter()
-            .filter(|it| self.access_file.is_some() && self.rule_of(it).is_none());
+            .filter(|secret| self.access_file.is_some() && self.rule_of(secret).is_none());
         unlisted
             .map(|secret| format!("the secret '{}' has no rule; {advice}", secret.name))
             .collect()
@@ -157,10 +160,11 @@ impl Access {
 
     /// Return a warning for each short secret, and for each rule that names no secret.
     pub fn warnings(&self) -> Vec<String> {
-        let unused = self
-            .rules
-            .iter()
-            .filter(|rule| self.secrets.iter().all(|it| it.written_name != rule.name));
+        let unused = self.rules.iter().filter(|rule| {
+            self.secrets
+                .iter()
+                .all(|secret| secret.written_name != rule.name)
+        });
         let messages = unused.map(|rule| {
             let is_secret = self
                 .secrets
@@ -310,7 +314,7 @@ mod tests {
             let outcome = outcome.map(|rules| {
                 rules
                     .into_iter()
-                    .map(|it| (it.name, it.prefix))
+                    .map(|rule| (rule.name, rule.prefix))
                     .collect::<Vec<_>>()
             });
             if case[2] == "ok" {

@@ -23,10 +23,8 @@ pub struct AdminSettings {
 
 impl AdminSettings {
     pub fn load(given: &Given, tls_warnings: Sender<String>) -> Checked<Self> {
-        let (listen, secret_file) = (
-            given.addresses("admin-listen")?,
-            given.path("admin-secret-file")?,
-        );
+        let listen = given.addresses("admin-listen")?;
+        let secret_file = given.path("admin-secret-file")?;
         let found = load_secrets(
             given,
             "admin-secret-file",
@@ -63,10 +61,12 @@ impl AdminSettings {
             return Ok(());
         };
         let needs = [
-            self.tls.is_none().then_some("TLS (--admin-tls-cert, --admin-tls-key)"),
+            self.tls
+                .is_none()
+                .then_some("TLS (--admin-tls-cert, --admin-tls-key)"),
             (!self.authenticates()).then_some(
-                "a secret (--admin-secret-file) or client certificates (--admin-tls-client-ca), because anyone could \
-                 end tickets",
+                "a secret (--admin-secret-file) or client certificates (--admin-tls-client-ca), \
+                 because anyone could end tickets",
             ),
         ];
         let needs = needs
@@ -96,7 +96,7 @@ impl AdminSettings {
             )
             .filter(|_| !has_console);
             let tls = ["admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"]
-                .map(|it| unused(it, "--admin-listen is off"));
+                .map(|name| unused(name, "--admin-listen is off"));
             return [secret].into_iter().chain(tls).flatten().collect();
         }
         let is_open = given.has("access-file") && !self.authenticates();
@@ -116,10 +116,13 @@ pub fn read_secrets(path: &Path) -> Checked<Vec<Secret>> {
 
 /// Refuse secrets that are short, or that an HTTP header can't carry.
 pub fn fit_for_headers(secrets: Vec<Secret>) -> Parsed<Vec<Secret>> {
-    match secrets.iter().find(|secret| !secrets::fits_header(&secret.value)) {
+    match secrets
+        .iter()
+        .find(|secret| !secrets::fits_header(&secret.value))
+    {
         Some(Secret { name, .. }) => Err(format!(
-            "the secret '{name}' must have {SECRET_BYTES_WARN} to {SECRET_BYTES_MAX} printable ASCII characters \
-             without spaces"
+            "the secret '{name}' must have {SECRET_BYTES_WARN} to {SECRET_BYTES_MAX} printable \
+             ASCII characters without spaces"
         )),
         None => Ok(secrets),
     }

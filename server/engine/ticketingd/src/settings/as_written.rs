@@ -1,14 +1,17 @@
-//! Deals with what a shell would have removed or expanded, like `as_written.py` in the reference.
+//! Deals with quotes, comments and variables that a shell would have removed or expanded.
 
 use std::ops::Range;
 use std::path::Path;
 
 /// Return a text without the white space and byte order marks around it.
 pub fn trimmed(text: &str) -> &str {
-    text.trim_matches(|it: char| it.is_whitespace() || it == '\u{feff}' || it == '\u{200b}')
+    text.trim_matches(|letter: char| {
+        letter.is_whitespace() || letter == '\u{feff}' || letter == '\u{200b}'
+    })
 }
 
-/// Return a variable's name without the byte order mark, spaces or `export` that an env file may have left in it.
+/// Return a variable's name without the byte order mark, spaces or `export` that an env file may
+/// have left in it.
 pub fn variable_name(written: &str) -> &str {
     trimmed(trimmed(written).trim_start_matches("export "))
 }
@@ -17,13 +20,14 @@ pub fn is_quoted(text: &str) -> bool {
     text.len() > 1
         && ['"', '\'']
             .iter()
-            .any(|&it| text.starts_with(it) && text.ends_with(it))
+            .any(|&quote| text.starts_with(quote) && text.ends_with(quote))
 }
 
 /// Whether a value has quotes or a comment, which a shell would drop but Docker passes on.
 pub fn is_wrapped(text: &str) -> bool {
     let starts_comment = |(at, _)| {
-        let (before, after) = (&text[..at], &text[at + 1..]);
+        let before = &text[..at];
+        let after = &text[at + 1..];
         before.ends_with(char::is_whitespace)
             && (after.starts_with(char::is_whitespace) || !after.contains('/'))
     };
@@ -32,16 +36,16 @@ pub fn is_wrapped(text: &str) -> bool {
 
 /// Return an error if a path has a `~` or `$NAME` that was meant for a shell.
 ///
-/// A name that exists is taken literally. So is the last name, which may be that of a new file, unless
-/// the whole path is `~` or `$NAME`.
+/// A name that exists is taken literally. So is the last name, which may be that of a new file,
+/// unless the whole path is `~` or `$NAME`.
 pub fn check_expanded(path: &str) -> Result<(), String> {
-    let is_slip = |word: &Range<usize>| match path[word.end..].find('/') {
+    let is_unexpanded = |word: &Range<usize>| match path[word.end..].find('/') {
         Some(slash) => Path::new(&path[..word.end + slash])
             .symlink_metadata()
             .is_err(),
         None => word.len() == path.len() && Path::new(path).symlink_metadata().is_err(),
     };
-    let Some(word) = shell_words(path).find(is_slip) else {
+    let Some(word) = shell_words(path).find(is_unexpanded) else {
         return Ok(());
     };
     let advice = expanded(path).map_or("write the full path".into(), |real| {
@@ -58,8 +62,10 @@ fn shell_words(path: &str) -> impl Iterator<Item = Range<usize>> + '_ {
     let variables = path.match_indices('$').filter_map(|(at, _)| {
         let braces = usize::from(path[at + 1..].starts_with('{'));
         let name = &path[at + 1 + braces..];
-        let rest = name.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
-        let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_');
+        let rest =
+            name.trim_start_matches(|letter: char| letter.is_ascii_alphanumeric() || letter == '_');
+        let is_name =
+            name.starts_with(|letter: char| letter.is_ascii_alphabetic() || letter == '_');
         (is_name && (braces == 0 || rest.starts_with('}')))
             .then(|| at..path.len() - rest.len() + braces)
     });
@@ -71,7 +77,8 @@ fn shell_words(path: &str) -> impl Iterator<Item = Range<usize>> + '_ {
 
 /// Return a path as a shell would expand it, if that is known.
 fn expanded(path: &str) -> Option<String> {
-    let (mut real, mut done) = (String::new(), 0);
+    let mut real = String::new();
+    let mut done = 0;
     for word in shell_words(path) {
         let name = path[word.clone()]
             .trim_matches(['$', '{', '}'])

@@ -50,9 +50,11 @@ impl ClusterSettings {
             let Some(name) = ONLY_IN_CLUSTERS.into_iter().find(|name| given.has(name)) else {
                 return Ok(None);
             };
-            let (called, (text, _)) = (given.called(name), given.text(name));
+            let called = given.called(name);
+            let (text, _) = given.text(name);
             return Err(wrong!(
-                "{called} has no effect without --cluster (got {text:?}); set --cluster too, or remove it"
+                "{called} has no effect without --cluster (got {text:?}); set --cluster too, or \
+                 remove it"
             ));
         }
         let (peers, mut clients): (Vec<_>, Vec<_>) = nodes(given)?.into_iter().unzip();
@@ -89,21 +91,28 @@ impl ClusterSettings {
     }
 
     fn check_reachable(&self, given: &Given) -> Checked<()> {
-        match self.peers.iter().chain(&self.peer_listen).find(|address| !address.is_local()) {
+        match self
+            .peers
+            .iter()
+            .chain(&self.peer_listen)
+            .find(|address| !address.is_local())
+        {
             Some(exposed) if self.secrets.is_empty() => Err(wrong!(
-                "{} needs a secret that all nodes share (--cluster-secret-file or {CLUSTER_SECRET_VARIABLE}), because \
-                 other machines may reach the peer address {exposed} and could pretend to be a node; `ticketingd \
-                 secret` prints one",
+                "{} needs a secret that all nodes share (--cluster-secret-file or \
+                 {CLUSTER_SECRET_VARIABLE}), because other machines may reach the peer address \
+                 {exposed} and could pretend to be a node; `ticketingd secret` prints one",
                 given.called("cluster")
             )),
             _ => Ok(()),
         }
     }
 
-    /// Return what this node asks of clients, for its card. Relays need the same at both ends.
+    /// Return what this node asks of clients, for the card with which it introduces itself to its
+    /// peers. Relays need the same at both ends.
     pub fn protection(&self, client_secrets: &[Secret], client_tls: Option<&TlsFiles>) -> u8 {
         match (client_tls, &self.tls) {
-            // Without a secret, a server trusts whoever can reach its port, and a relay would widen that.
+            // Without a secret, a server trusts whoever can reach its port, and a relay would widen
+            // that.
             _ if !self.relays || self.secrets.is_empty() || client_secrets.is_empty() => {
                 PROTECTION_NO_RELAYS
             }
@@ -115,7 +124,8 @@ impl ClusterSettings {
                 Some(_),
             ) => PROTECTION_TLS,
             (Some(_), Some(_)) => PROTECTION_CERTIFICATE,
-            // A relay must be as private as a client's own connection, and cost no more memory than two.
+            // A relay must be as private as a client's own connection, and cost no more memory than
+            // two.
             _ => PROTECTION_NO_RELAYS,
         }
     }
@@ -130,7 +140,8 @@ impl ClusterSettings {
             .into_iter()
             .map(|warning| format!("cluster secrets: {warning}"));
         let is_plain = self.tls.is_none() && !self.peers.iter().all(Address::is_local);
-        let plain = "the nodes' connections to each other are not encrypted, because there is no --peer-tls-cert";
+        let plain = "the nodes' connections to each other are not encrypted, because there is no \
+                     --peer-tls-cert";
         weak.chain(public_file(&self.secret_file))
             .chain(is_plain.then(|| plain.into()))
             .collect()
@@ -139,11 +150,9 @@ impl ClusterSettings {
 
 /// Return each node's address for other nodes and for clients.
 fn nodes(given: &Given) -> Checked<Vec<(Address, Address)>> {
-    let (nodes, called, (text, _)) = (
-        given.nodes()?,
-        given.called("cluster"),
-        given.text("cluster"),
-    );
+    let nodes = given.nodes()?;
+    let called = given.called("cluster");
+    let (text, _) = given.text("cluster");
     let count = nodes.len();
     if count != 3 && count != 5 {
         let why = if count < 5 {
@@ -159,10 +168,12 @@ fn nodes(given: &Given) -> Checked<Vec<(Address, Address)>> {
     let usage = |at: usize| format!("slot {} for {}", at / 2, ["peers", "clients"][at % 2]);
     for (at, address) in all.iter().enumerate() {
         if let Some(first) = all[..at].iter().position(|earlier| earlier == address) {
-            let (wanted, first, second) = (all.len(), usage(first), usage(at));
+            let wanted = all.len();
+            let first = usage(first);
+            let second = usage(at);
             return Err(wrong!(
-                "{called} must have {wanted} different addresses, but {address} is the one of {first} and of {second} \
-                 (got {text:?}){EXAMPLE}"
+                "{called} must have {wanted} different addresses, but {address} is the one of \
+                 {first} and of {second} (got {text:?}){EXAMPLE}"
             ));
         }
     }
@@ -170,7 +181,8 @@ fn nodes(given: &Given) -> Checked<Vec<(Address, Address)>> {
 }
 
 fn slot(given: &Given, slot: Option<u64>, slots: usize) -> Checked<usize> {
-    let (last, called) = (slots - 1, given.called("slot"));
+    let last = slots - 1;
+    let called = given.called("slot");
     match slot {
         None => Err(wrong!(
             "{} also needs --slot, this node's position in it, from 0 to {last}",

@@ -23,16 +23,20 @@ pub fn warning(path: &Path, limits: &Limits) -> Option<String> {
         .flatten()
         .flatten()
         .filter_map(|entry| entry.metadata().ok());
-    let used = files.filter(|it| it.is_file()).map(|it| it.len()).sum();
-    let room = disk
+    let used = files
+        .filter(|file| file.is_file())
+        .map(|file| file.len())
+        .sum();
+    let available = disk
         .f_bavail
         .saturating_mul(disk.f_frsize)
         .saturating_add(used);
-    (disk.f_blocks > 0 && room < least).then(|| {
+    (disk.f_blocks > 0 && available < least).then(|| {
         format!(
-            "the disk has {} MiB for {}, but the limits need at least {} MiB, and a table that outgrows its disk \
-             stops the server; add space, or lower --max-waiters and --max-held-keys",
-            room / MIB,
+            "the disk has {} MiB for {}, but the limits need at least {} MiB, and a table that \
+             outgrows its disk stops the server; add space, or lower --max-waiters and \
+             --max-held-keys",
+            available / MIB,
             path.display(),
             least.div_ceil(MIB)
         )

@@ -1,4 +1,4 @@
-//! The secrets that open more than keys.
+//! The privileged secrets: those for administration, for `/status` and the console, and for peers.
 
 use std::path::Path;
 
@@ -7,43 +7,43 @@ use ticketing_node::dispatcher::Secret;
 use super::error::Checked;
 use super::{admin, secrets};
 
-/// What such a secret opens.
+/// What such a secret gives access to.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Door {
+pub enum Privilege {
     Admin,
     Status,
     Peers,
 }
 
-/// Each door's secrets, in the order of `Door::ALL`.
+/// Each privilege's secrets, in the order of `Privilege::ALL`.
 pub type Privileged = [Vec<Secret>; 3];
 
-impl Door {
-    pub const ALL: [Door; 3] = [Door::Admin, Door::Status, Door::Peers];
+impl Privilege {
+    pub const ALL: [Privilege; 3] = [Privilege::Admin, Privilege::Status, Privilege::Peers];
 
     /// Return the name of the setting for the file of secrets.
     pub fn setting(self) -> &'static str {
-        [
-            "admin-secret-file",
-            "http-token-file",
-            "cluster-secret-file",
-        ][self as usize]
+        match self {
+            Privilege::Admin => "admin-secret-file",
+            Privilege::Status => "http-token-file",
+            Privilege::Peers => "cluster-secret-file",
+        }
     }
 
-    /// Return what messages call the door.
+    /// Return what messages call the privilege.
     pub fn name(self) -> &'static str {
-        [
-            "administration",
-            "/status and the console",
-            "the port for other nodes",
-        ][self as usize]
+        match self {
+            Privilege::Admin => "administration",
+            Privilege::Status => "/status and the console",
+            Privilege::Peers => "the port for other nodes",
+        }
     }
 
     pub fn read(self, path: &Path) -> Checked<Vec<Secret>> {
         match self {
-            Door::Admin => admin::read_secrets(path),
-            Door::Status => secrets::read_token(path).map(|token| vec![token]),
-            Door::Peers => secrets::read(path),
+            Privilege::Admin => admin::read_secrets(path),
+            Privilege::Status => secrets::read_token(path).map(|token| vec![token]),
+            Privilege::Peers => secrets::read(path),
         }
     }
 }

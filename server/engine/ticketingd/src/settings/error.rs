@@ -51,7 +51,8 @@ impl SettingsError {
         }
     }
 
-    /// Name the setting and its file. If the file could be read, `describe` words what is wrong with it.
+    /// Name the setting and its file. If the file could be read, `describe` words what is wrong
+    /// with it.
     pub fn in_file(self, called: &str, path: &Path, describe: impl FnOnce(&str) -> String) -> Self {
         match self.cause {
             Cause::Wrong => describe(&self.text).into(),

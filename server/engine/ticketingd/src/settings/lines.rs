@@ -40,9 +40,10 @@ pub fn split(content: &[u8]) -> Parsed<Vec<(usize, Vec<u8>)>> {
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     let numbered = (1..).zip(lines.flat_map(|line| line.split(|byte| *byte == b'\r')));
     let checked = numbered.map(|(number, line)| match line.contains(&0) {
-        true => {
-            Err(format!("line {number}: it must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8"))
-        }
+        true => Err(format!(
+            "line {number}: it must not contain NUL; if the file is UTF-16 or UTF-32, save \
+             it as UTF-8"
+        )),
         false => Ok((number, line.to_vec())),
     });
     checked.collect()
@@ -85,7 +86,8 @@ pub fn is_name(name: &[u8]) -> bool {
 pub fn is_invisible(letter: char) -> bool {
     matches!(
         u32::from(letter),
-        0x01..=0x1F | 0x7F..=0xA0 | 0xAD | 0x1680 | 0x2000..=0x200F | 0x2028..=0x202F | 0x205F..=0x206F | 0x3000 | 0xFEFF
+        0x01..=0x1F | 0x7F..=0xA0 | 0xAD | 0x1680 | 0x2000..=0x200F | 0x2028..=0x202F
+            | 0x205F..=0x206F | 0x3000 | 0xFEFF
     )
 }
 

@@ -1,4 +1,5 @@
-//! Derives limits from `--max-memory`, by the same rule as `ticketing-server` but with this server's costs.
+//! Derives limits from `--max-memory`, by the same rule as `ticketing-server` but with this
+//! server's costs.
 
 use ticketing_node::dispatcher::Limits;
 
@@ -13,8 +14,9 @@ const BASE_BYTES: u64 = 96 * MIB;
 const HELD_KEY_BYTES: u64 = 768;
 /// The worst case is a set of 16 long keys, which may also be granted above the limit on held keys.
 const WAITER_BYTES: u64 = 7680;
-/// With a data directory, a snapshot of many waiters needs a second table. These are the items' sizes in
-/// its file, which may be in memory `SNAPSHOT_COPIES` times: the last one, a backup, and the new one as it grows.
+/// With a data directory, a snapshot of many waiters needs a second table. These are the items'
+/// sizes in its file, which may be in memory `SNAPSHOT_COPIES` times: the last one, a backup, and
+/// the new one as it grows.
 const HELD_KEY_SNAPSHOT_BYTES: u64 = 170;
 const WAITER_SNAPSHOT_BYTES: u64 = 2150;
 const SNAPSHOT_COPIES: u64 = 4;
@@ -64,24 +66,22 @@ impl Budget {
             });
         };
         let buffered_bytes = (max_bytes - BASE_BYTES) / 8;
-        let room = 7 * buffered_bytes;
+        let available = 7 * buffered_bytes;
         let set = || claims.iter().filter(|claim| claim.is_set);
         let least_left = if claims.iter().all(|claim| claim.is_set) {
             0
         } else {
-            room / 8
+            available / 8
         };
-        let left = room
+        let left = available
             .checked_sub(set().map(Claim::bytes).sum())
             .filter(|&left| left >= least_left);
         let conflict = left.is_none().then(|| {
             let flags: Vec<_> = set()
                 .map(|claim| format!("{} {}", given.called(claim.name), claim.limit))
                 .collect();
-            let (them, size) = (
-                if flags.len() == 1 { "it" } else { "them" },
-                show_size(max_bytes),
-            );
+            let them = if flags.len() == 1 { "it" } else { "them" };
+            let size = show_size(max_bytes);
             let advice = format!("lower {them}, or raise --max-memory");
             format!(
                 "{} could need more memory than --max-memory {size} allows; {advice}",
@@ -93,7 +93,7 @@ impl Budget {
             None => {
                 let mut defaults = super::limits(&Given::default())?;
                 let derived = share(
-                    room,
+                    available,
                     self::claims(given, &mut defaults).iter().take(3).collect(),
                 );
                 derived
@@ -120,16 +120,15 @@ impl Budget {
         })
     }
 
-    /// Return the warnings. `allowed` is the system's limit on the memory of this process, and its source.
+    /// Return the warnings. `allowed` is the system's limit on the memory of this process, and its
+    /// source.
     pub fn warnings(&self, allowed: Option<(u64, &str)>) -> Vec<String> {
         let needed = self.max_bytes.unwrap_or(self.worst_bytes);
         let above = allowed
             .filter(|&(bytes, _)| bytes < needed)
             .map(|(bytes, source)| {
-                let (size, rounded) = (
-                    show_size(bytes),
-                    needed.next_multiple_of(if needed > GIB { GIB } else { MIB }),
-                );
+                let size = show_size(bytes);
+                let rounded = needed.next_multiple_of(if needed > GIB { GIB } else { MIB });
                 let problem = match self.max_bytes {
                     Some(max_bytes) => format!("--max-memory is {}", show_size(max_bytes)),
                     None => format!("clients could make the server use {}", show_size(rounded)),
@@ -154,7 +153,8 @@ fn max_bytes(given: &Given) -> Checked<Option<u64>> {
         .transpose()?
     {
         Some(bytes @ ..LEAST_BYTES) => {
-            let (called, (text, _)) = (given.called("max-memory"), given.text("max-memory"));
+            let called = given.called("max-memory");
+            let (text, _) = given.text("max-memory");
             Err(wrong!(
                 "{called} must be at least {} (got {text:?}, which is {bytes} bytes)",
                 show_size(LEAST_BYTES)
@@ -165,7 +165,8 @@ fn max_bytes(given: &Given) -> Checked<Option<u64>> {
     }
 }
 
-/// Return the claims of connections, waiters and held keys, and that of handshakes if they have their own limit.
+/// Return the claims of connections, waiters and held keys, and that of handshakes if they have
+/// their own limit.
 fn claims<'a>(given: &Given, limits: &'a mut Limits) -> Vec<Claim<'a>> {
     let claim = |name, limit, cost_bytes, weight| Claim {
         name,
@@ -221,12 +222,13 @@ fn claims<'a>(given: &Given, limits: &'a mut Limits) -> Vec<Claim<'a>> {
 
 /// Share memory by weight, and return each claim's limit. No limit rises, and what a claim doesn't
 /// need goes to the others.
-fn share(mut room: u64, mut claims: Vec<&Claim>) -> Vec<(&'static str, u64)> {
+fn share(mut available: u64, mut claims: Vec<&Claim>) -> Vec<(&'static str, u64)> {
     claims.sort_by_key(|claim| claim.bytes() / claim.weight);
     let mut weights: u64 = claims.iter().map(|claim| claim.weight).sum();
     let limits = claims.into_iter().map(|claim| {
-        let bytes = claim.bytes().min(room / weights * claim.weight);
-        (room, weights) = (room - bytes, weights - claim.weight);
+        let bytes = claim.bytes().min(available / weights * claim.weight);
+        available -= bytes;
+        weights -= claim.weight;
         let limit = (bytes / claim.cost_bytes).max(1);
         // Two significant digits are easier to read.
         (

@@ -31,7 +31,7 @@ use self::access::Access;
 use self::admin::AdminSettings;
 use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::cluster::ClusterSettings;
-use self::doors::{Door, Privileged};
+use self::doors::{Privilege, Privileged};
 use self::error::{wrong, Checked, SettingsError};
 use self::memory::Budget;
 use self::permissions::unreadable;
@@ -134,8 +134,8 @@ impl Settings {
         }
     }
 
-    /// Return the file of secrets of each door that is in use and has one.
-    pub fn door_files(&self) -> Vec<(Door, PathBuf)> {
+    /// Return the file of secrets of each privilege that is in use and has one.
+    pub fn privileged_files(&self) -> Vec<(Privilege, PathBuf)> {
         let files = [
             self.admin
                 .secret_file
@@ -146,10 +146,10 @@ impl Settings {
                 .as_ref()
                 .and_then(|cluster| cluster.secret_file.clone()),
         ];
-        Door::ALL
+        Privilege::ALL
             .into_iter()
             .zip(files)
-            .filter_map(|(door, file)| Some((door, file?)))
+            .filter_map(|(privilege, file)| Some((privilege, file?)))
             .collect()
     }
 
@@ -159,11 +159,13 @@ impl Settings {
         };
         let needs = [
             self.access.secrets.is_empty().then_some(
-                "a secret (--secret-file), because anyone could take and release locks: `ticketingd secret` prints one",
+                "a secret (--secret-file), because anyone could take and release locks: \
+                 `ticketingd secret` prints one",
             ),
             (self.data_dir.is_none() && !given.has("restart-grace")).then_some(
-                "a value for --restart-grace, because a restart forgets all tickets: the longest lease of your \
-                 clients is safe, 0 grants at once. With --data-dir, a restart forgets nothing",
+                "a value for --restart-grace, because a restart forgets all tickets: the longest \
+                 lease of your clients is safe, 0 grants at once. With --data-dir, a restart \
+                 forgets nothing",
             ),
         ];
         let needs = needs
@@ -196,7 +198,8 @@ impl Settings {
         for (variable, secret) in given.secret_variables() {
             let secret = String::from_utf8_lossy(secret);
             if trimmed(&secret) != secret || is_wrapped(&secret) {
-                let problem = "has white space, quotes or a comment around it, which count as part of the secret";
+                let problem = "has white space, quotes or a comment around it, which count as \
+                               part of the secret";
                 found.push(format!("{variable} {problem}"));
             }
         }
@@ -216,7 +219,7 @@ impl Settings {
 
 /// Return a warning if the service's state directory, or a folder in it, has a server's data.
 fn unused_data() -> Option<String> {
-    let named = std::env::var_os("STATE_DIRECTORY").filter(|it| !it.is_empty())?;
+    let named = std::env::var_os("STATE_DIRECTORY").filter(|value| !value.is_empty())?;
     let mut folders = std::env::split_paths(&named).flat_map(|state| {
         let inner = state
             .read_dir()
@@ -228,8 +231,8 @@ fn unused_data() -> Option<String> {
     });
     let used = folders.find(|folder| folder.join(IDENTITY_FILE).exists())?;
     Some(format!(
-        "{} has a server's data, but this server runs in memory, and may grant keys that are still held; set \
-         TICKETING_DATA_DIR to use the data",
+        "{} has a server's data, but this server runs in memory, and may grant keys that are \
+         still held; set TICKETING_DATA_DIR to use the data",
         used.display()
     ))
 }
@@ -249,7 +252,9 @@ pub fn http_listen(given: &Given) -> Checked<Vec<Address>> {
     tcp.retain(|address| !address.is_unix());
     if !given.has("http-listen")
         && !tcp.is_empty()
-        && tcp.iter().all(|it| matches!(it, Address::Tcp(_, 0)))
+        && tcp
+            .iter()
+            .all(|address| matches!(address, Address::Tcp(_, 0)))
     {
         return Ok(vec![Address::Tcp("127.0.0.1".into(), 0)]);
     }
@@ -291,21 +296,26 @@ fn load_secrets(
     variable: &str,
     value: &[u8],
 ) -> Checked<Vec<Secret>> {
-    let (called, never_trimmed) = (given.called(setting), "and secrets are never trimmed");
+    let called = given.called(setting);
+    let never_trimmed = "and secrets are never trimmed";
     match (given.path(setting)?, value.last()) {
         (None, None) => Ok(Vec::new()),
-        (Some(_), Some(_)) => Err(wrong!("{called} and {variable} are both set; use only one of them")),
-        (Some(path), None) => {
-            secrets::read(&path).map_err(|why| lines::refusal(&called, &path, "lines of `name secret`", why))
-        }
-        (None, Some(b'\r')) => Err(wrong!(
-            "{variable} ends with a carriage return, {never_trimmed}; save the env file with LF line endings \
-             instead of CRLF"
+        (Some(_), Some(_)) => Err(wrong!(
+            "{called} and {variable} are both set; use only one of them"
         )),
-        (None, Some(b'\n')) => {
-            Err(wrong!("{variable} ends with a line break, {never_trimmed}; remove it, or use --{setting}"))
-        }
-        (None, Some(_)) => Ok(vec![Secret::new("default", value).map_err(|why| format!("{variable}: {why}"))?]),
+        (Some(path), None) => secrets::read(&path)
+            .map_err(|why| lines::refusal(&called, &path, "lines of `name secret`", why)),
+        (None, Some(b'\r')) => Err(wrong!(
+            "{variable} ends with a carriage return, {never_trimmed}; save the env file with LF \
+             line endings instead of CRLF"
+        )),
+        (None, Some(b'\n')) => Err(wrong!(
+            "{variable} ends with a line break, {never_trimmed}; remove it, or use \
+             --{setting}"
+        )),
+        (None, Some(_)) => Ok(vec![
+            Secret::new("default", value).map_err(|why| format!("{variable}: {why}"))?
+        ]),
     }
 }
 
@@ -337,7 +347,9 @@ fn tls_files(
         })),
         _ => {
             let (most, last) = needed.split_at(needed.len() - 1);
-            let (most, last, missing) = (most.join(", --"), &last[0], missing.join(", --"));
+            let most = most.join(", --");
+            let last = &last[0];
+            let missing = missing.join(", --");
             Err(wrong!(
                 "TLS needs --{most} and --{last} together; missing: --{missing}"
             ))
@@ -347,9 +359,12 @@ fn tls_files(
 
 fn data_dir(given: &Given) -> Checked<Option<PathBuf>> {
     let Some(path) = given.path("data-dir")? else {
-        let (called, (text, _)) = (given.called("failover-grace"), given.text("failover-grace"));
-        let refusal =
-            wrong!("{called} has no effect without --data-dir (got {text:?}); set --data-dir too, or remove it");
+        let called = given.called("failover-grace");
+        let (text, _) = given.text("failover-grace");
+        let refusal = wrong!(
+            "{called} has no effect without --data-dir (got {text:?}); set --data-dir too, \
+             or remove it"
+        );
         return if given.has("failover-grace") {
             Err(refusal)
         } else {
@@ -377,11 +392,14 @@ fn data_dir(given: &Given) -> Checked<Option<PathBuf>> {
                 .then(|| for_shell(parent)),
         ),
     };
-    let (called, hint) = (
-        given.called("data-dir"),
-        hint.map_or(String::new(), |it| format!("\n  try: mkdir -p {it}")),
-    );
-    Err(wrong!("{called} must be a directory, or a new one in a directory that exists (got {path:?}, {problem}){hint}"))
+    let called = given.called("data-dir");
+    let hint = hint.map_or(String::new(), |parent| {
+        format!("\n  try: mkdir -p {parent}")
+    });
+    Err(wrong!(
+        "{called} must be a directory, or a new one in a directory that exists (got {path:?}, \
+         {problem}){hint}"
+    ))
 }
 
 fn ready_file(given: &Given) -> Checked<Option<PathBuf>> {

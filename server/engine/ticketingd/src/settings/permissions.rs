@@ -45,7 +45,8 @@ pub fn dangling_link(path: &Path) -> Option<String> {
     ))
 }
 
-/// Return the words to add to an error that says "no space", if the disk at `path` has no room for another name.
+/// Return the words to add to an error that says "no space", if the disk at `path` has no room for
+/// another name.
 pub fn inode_hint(path: &Path, error: &io::Error) -> &'static str {
     match error.kind() == ErrorKind::StorageFull && lacks_inodes(path) {
         true => ": the disk has no free inodes (see df -i)",
@@ -104,7 +105,7 @@ mod unix {
             .join(path)
             .ancestors()
             .find_map(|up| statvfs(up).ok());
-        disk.is_some_and(|it| it.f_files > 0 && it.f_favail == 0)
+        disk.is_some_and(|disk| disk.f_files > 0 && disk.f_favail == 0)
     }
 
     pub fn who_may_read(path: &Path) -> String {
@@ -139,7 +140,8 @@ mod unix {
         let (blocking, _) = needs(path)
             .into_iter()
             .find(|(found, mode)| access(found, *mode).is_err())?;
-        let (folder, flag) = (for_shell(path), if blocking == path { "" } else { "-R " });
+        let folder = for_shell(path);
+        let flag = if blocking == path { "" } else { "-R " };
         let advice = match blocking.metadata() {
             Ok(found) if found.uid() == geteuid().as_raw() => {
                 format!("run: chmod {flag}u+rwX {folder}")
@@ -223,8 +225,8 @@ mod unix {
             .last()?
             .display();
         Some(format!(
-            "{mount} is mounted read-only; mount it for writing, or under systemd, add the data directory to \
-             ReadWritePaths"
+            "{mount} is mounted read-only; mount it for writing, or under systemd, add the data \
+             directory to ReadWritePaths"
         ))
     }
 
@@ -241,10 +243,8 @@ mod unix {
         let Ok(found) = path.metadata() else {
             return for_this_user();
         };
-        let (user, group) = (
-            name_in("/etc/passwd", found.uid()),
-            name_in("/etc/group", found.gid()),
-        );
+        let user = name_in("/etc/passwd", found.uid());
+        let group = name_in("/etc/group", found.gid());
         format!(
             "{} ({subject} belongs to {user}:{group} and has mode {:03o})",
             for_this_user(),
@@ -260,12 +260,11 @@ mod unix {
         name_in("/etc/passwd", geteuid().as_raw())
     }
 
-    /// Return the name of a user or a group, or else its number. A static binary has no name service.
+    /// Return the name of a user or a group, or else its number. A static binary has no name
+    /// service.
     fn name_in(list: &str, number: u32) -> String {
-        let (text, number) = (
-            std::fs::read_to_string(list).unwrap_or_default(),
-            number.to_string(),
-        );
+        let text = std::fs::read_to_string(list).unwrap_or_default();
+        let number = number.to_string();
         let line = text
             .lines()
             .find(|line| line.split(':').nth(2) == Some(&number));

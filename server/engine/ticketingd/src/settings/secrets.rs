@@ -1,5 +1,5 @@
-//! Reads secret files by the rules in `spec/secret-files.txt`. No message shows anything that may be
-//! a secret.
+//! Reads secret files by the rules in `spec/secret-files.txt`. No message shows anything that may
+//! be a secret.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -20,10 +20,10 @@ pub fn weak(secrets: &[Secret]) -> Vec<String> {
         .iter()
         .filter(|secret| secret.value.len() < ADVISED_BYTES);
     short
-        .map(|it| {
+        .map(|secret| {
             format!(
                 "the secret '{}' {problem}; `ticketingd secret` creates a better one",
-                it.name
+                secret.name
             )
         })
         .collect()
@@ -64,8 +64,8 @@ pub fn fits_header(value: &[u8]) -> bool {
 fn entries(lines: &[(usize, Vec<u8>)]) -> Parsed<Vec<(usize, &[u8])>> {
     let entries: Vec<_> = lines
         .iter()
-        .filter(|it| is_entry(&it.1))
-        .map(|it| (it.0, skip(&it.1, b" ")))
+        .filter(|(_, line)| is_entry(line))
+        .map(|(number, line)| (*number, skip(line, b" ")))
         .collect();
     if entries.is_empty() {
         return Err("it contains no secret".into());
@@ -120,10 +120,8 @@ fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Se
     let mut secret = Secret::new(&String::from_utf8_lossy(name), value)?;
     if exact.is_none() && rest.is_some() {
         // In `hunter2 for production`, the first word is the secret, and the rest is a note.
-        let (may_be_note, is_long) = (
-            value.len() < ADVISED_BYTES || value.contains(&b' '),
-            name.len() >= ADVISED_BYTES,
-        );
+        let may_be_note = value.len() < ADVISED_BYTES || value.contains(&b' ');
+        let is_long = name.len() >= ADVISED_BYTES;
         if may_be_note && is_long {
             let why =
                 "the first word could be a name or the secret; write `name secret`, without a note";
@@ -198,7 +196,8 @@ fn is_readable(name: &str) -> bool {
         let all = |text: &str, most: usize, fits: fn(&u8) -> bool| {
             (1..=most).contains(&text.len()) && text.as_bytes().iter().all(fits)
         };
-        let after = |first: fn(&char) -> bool| part.strip_prefix(|it| first(&it)).unwrap_or(part);
+        let after =
+            |first: fn(&char) -> bool| part.strip_prefix(|letter| first(&letter)).unwrap_or(part);
         all(after(char::is_ascii_uppercase), 15, u8::is_ascii_lowercase)
             || all(part, 15, u8::is_ascii_uppercase)
             || all(after(char::is_ascii_lowercase), 8, u8::is_ascii_digit)

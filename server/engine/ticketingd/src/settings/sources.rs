@@ -76,7 +76,8 @@ pub fn all_variables() -> impl Iterator<Item = String> {
 impl Given {
     /// Return the setting that a flag without its dashes stands for.
     pub fn setting_of_flag(name: &str) -> Checked<&'static Setting> {
-        let (flag, spell) = (format!("--{name}"), |name: &str| format!("--{name}"));
+        let flag = format!("--{name}");
+        let spell = |name: &str| format!("--{name}");
         check_supported(&flag, spell)?;
         SETTINGS
             .iter()
@@ -133,7 +134,7 @@ impl Given {
             else {
                 let meant = suggestion(name, all_variables(), 0.85);
                 self.warnings
-                    .extend(meant.map(|it| format!("{name} is not a setting{it}")));
+                    .extend(meant.map(|hint| format!("{name} is not a setting{hint}")));
                 continue;
             };
             if self.flags.contains_key(setting.name) {
@@ -156,8 +157,8 @@ impl Given {
             }
             if is_wrapped(text) {
                 return Err(wrong!(
-                    "{name} contains quotes or a comment, which an env file may have passed on (got {text:?}); if \
-                     they belong to it, use --{}",
+                    "{name} contains quotes or a comment, which an env file may have passed on \
+                     (got {text:?}); if they belong to it, use --{}",
                     setting.name
                 ));
             }
@@ -202,7 +203,8 @@ impl Given {
     }
 
     fn parsed<T>(&self, name: &str, parse: impl Fn(Kind, &str) -> Option<T>) -> Checked<T> {
-        let (kind, (text, _)) = (setting(name).kind, self.text(name));
+        let kind = setting(name).kind;
+        let (text, _) = self.text(name);
         if let Some(value) = parse(kind, text) {
             return Ok(value);
         }

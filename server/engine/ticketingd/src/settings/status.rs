@@ -12,7 +12,8 @@ use super::values::Address;
 pub struct StatusSettings {
     /// `/status` shows keys, so a server in memory mode has it only on request.
     pub is_on: bool,
-    /// The console needs a request in every mode. Releases without a console refuse the settings that ask for it.
+    /// The console needs a request in every mode. Releases without a console refuse the settings
+    /// that ask for it.
     pub has_console: bool,
     /// The names in lower case that a request may use, apart from those that are always accepted.
     pub hosts: Vec<String>,
@@ -24,10 +25,8 @@ impl StatusSettings {
     pub fn load(given: &Given) -> Checked<Self> {
         let token_file = given.path("http-token-file")?;
         let read = |path: &PathBuf| {
-            let (called, holds) = (
-                given.called("http-token-file"),
-                "one token of 16 to 1,024 printable ASCII characters without spaces",
-            );
+            let called = given.called("http-token-file");
+            let holds = "one token of 16 to 1,024 printable ASCII characters without spaces";
             secrets::read_token(path)
                 .map_err(|why| super::lines::refusal(&called, path, holds, why))
         };
@@ -51,10 +50,10 @@ impl StatusSettings {
                 .into_iter()
                 .filter(|name| given.has(name));
             return unused
-                .map(|it| {
+                .map(|name| {
                     format!(
                         "{} has no effect, because --http-listen is off",
-                        given.called(it)
+                        given.called(name)
                     )
                 })
                 .collect();
@@ -63,11 +62,13 @@ impl StatusSettings {
             return Vec::new();
         }
         let found = [
-            given
-                .has("access-file")
-                .then_some("every user of this machine can read all teams' keys from /status; set --http-token-file"),
-            (!http_listen.iter().all(Address::is_local))
-                .then_some("other machines can't open /status, because there is no --http-token-file"),
+            given.has("access-file").then_some(
+                "every user of this machine can read all teams' keys from /status; set \
+                 --http-token-file",
+            ),
+            (!http_listen.iter().all(Address::is_local)).then_some(
+                "other machines can't open /status, because there is no --http-token-file",
+            ),
         ];
         found.into_iter().flatten().map(String::from).collect()
     }

@@ -55,8 +55,9 @@ pub struct Pems {
     client_ca: Option<Vec<u8>>,
 }
 
-/// rustls picks P-384 if both sides support it, even if that takes a HelloRetryRequest, and so more than
-/// doubles the cost of a handshake. Only clients that offer no other group get a configuration with P-384.
+/// rustls picks P-384 if both sides support it, even if that takes a HelloRetryRequest, and so more
+/// than doubles the cost of a handshake. Only clients that offer no other group get a configuration
+/// with P-384.
 pub struct Configs {
     usual: Arc<ServerConfig>,
     with_p384: Arc<ServerConfig>,
@@ -64,10 +65,8 @@ pub struct Configs {
 
 impl Configs {
     pub fn choose(&self, hello: &ClientHello) -> Arc<ServerConfig> {
-        let (offered, usual) = (
-            hello.named_groups().unwrap_or_default(),
-            &self.usual.crypto_provider().kx_groups,
-        );
+        let offered = hello.named_groups().unwrap_or_default();
+        let usual = &self.usual.crypto_provider().kx_groups;
         if usual.iter().any(|group| offered.contains(&group.name())) {
             &self.usual
         } else {
@@ -114,10 +113,13 @@ impl TlsFiles {
         let (roles, result) = match self.prefix {
             PEER => (
                 &[Role::Server, Role::Client][..],
-                "so other nodes refuse it; use one with serverAuth and clientAuth, from your own authority if a \
-                 public one doesn't issue both",
+                "so other nodes refuse it; use one with serverAuth and clientAuth, from your own \
+                 authority if a public one doesn't issue both",
             ),
-            _ => (&[Role::Server][..], "so clients refuse it; use one with serverAuth"),
+            _ => (
+                &[Role::Server][..],
+                "so clients refuse it; use one with serverAuth",
+            ),
         };
         let chain = pem::certificates(&pems.cert).unwrap_or_default();
         let problem = |&role: &Role| {
@@ -137,8 +139,9 @@ impl TlsFiles {
         self.reload(pems, &mut vec![Role::Server, Role::Client])
     }
 
-    /// Like `load`, but refuse a chain that loses a role. `unfit` has the roles that the chain in use lacks
-    /// too, because keeping that chain would only let it expire. It is updated on success.
+    /// Like `load`, but refuse a chain that loses a role. `unfit` has the roles that the chain in
+    /// use lacks too, because keeping that chain would only let it expire. It is updated on
+    /// success.
     pub fn reload(&self, pems: &Pems, unfit: &mut Vec<Role>) -> Checked<Tls> {
         let tls = self.configure(pems)?;
         let found = self.unfit_roles(pems);
@@ -154,8 +157,10 @@ impl TlsFiles {
     }
 
     fn configure(&self, pems: &Pems) -> Checked<Tls> {
-        let (prefix, cert_path, key_path, is_admin) =
-            (self.prefix, &self.cert, &self.key, self.prefix == "admin-");
+        let prefix = self.prefix;
+        let cert_path = &self.cert;
+        let key_path = &self.key;
+        let is_admin = self.prefix == "admin-";
         let (own_use, ca_use) = match prefix {
             PEER => ("peer", "peer_ca"),
             _ if is_admin => ("admin", "admin_client_ca"),
@@ -172,15 +177,18 @@ impl TlsFiles {
             &format!("{cert_path:?}"),
             &format!("{key_path:?}"),
         )?;
-        let (mut verifier, mut dialed) = (WebPkiClientVerifier::no_client_auth(), None);
+        let mut verifier = WebPkiClientVerifier::no_client_auth();
+        let mut dialed = None;
         if let (Some(path), Some(pem)) = (&self.client_ca, &pems.client_ca) {
             let flag = format!("--{prefix}tls-{}", ca_part(prefix));
             let parse = || pem::certificates(pem).map_err(|why| format!("{flag}: {path:?} {why}"));
-            let (trusted, algorithms) = (parse()?, provider.signature_verification_algorithms);
+            let trusted = parse()?;
+            let algorithms = provider.signature_verification_algorithms;
             if pem::has_revocation_list(pem) {
                 _ = self.warnings.send(format!(
-                    "{flag}: {path:?} contains a revocation list, which the server ignores, so revoked certificates \
-                     still work; to lock one out, remove its authority from the file"
+                    "{flag}: {path:?} contains a revocation list, which the server ignores, so \
+                     revoked certificates still work; to lock one out, remove its authority from \
+                     the file"
                 ));
             }
             expiries.extend(earliest_expiry(ca_use, &trusted));
@@ -198,11 +206,13 @@ impl TlsFiles {
                 .map_err(|error| format!("TLS can't be set up: {error}"))?
                 .with_client_cert_verifier(verifier.clone())
                 .with_cert_resolver(own.clone());
-            // A resumed session would skip the check of the client's certificate against the current CAs.
+            // A resumed session would skip the check of the client's certificate against the
+            // current CAs.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
             if is_admin {
-                // A gRPC client would leave without a word unless it gets `h2`, and the log couldn't say why.
+                // A gRPC client would leave without a word unless it gets `h2`, and the log
+                // couldn't say why.
                 config.alpn_protocols = vec![b"http/1.1".into(), b"h2".into()];
             }
             Ok(Arc::new(config))
@@ -223,7 +233,8 @@ impl TlsFiles {
 }
 
 fn provider() -> CryptoProvider {
-    // rustls deprecates ring for its lack of post-quantum key exchange, but it is small and builds anywhere.
+    // rustls deprecates ring for its lack of post-quantum key exchange, but it is small and builds
+    // anywhere.
     #[allow(deprecated)]
     rustls::crypto::ring::default_provider()
 }
@@ -231,9 +242,10 @@ fn provider() -> CryptoProvider {
 /// Return the words after a file's name if its chain can't serve in a role.
 pub fn missing_purpose(chain: &[Certificate], role: Role) -> Option<String> {
     let (id, purpose) = role.purpose();
-    let lacks = |it: &Certificate| {
-        it.list(PURPOSES)
-            .is_some_and(|all| all.into_iter().all(|it| oid(it) != id))
+    let lacks = |certificate: &Certificate| {
+        certificate
+            .list(PURPOSES)
+            .is_some_and(|all| all.into_iter().all(|listed| oid(listed) != id))
     };
     let subject = if chain.iter().position(lacks)? == 0 {
         "a certificate"
@@ -245,7 +257,8 @@ pub fn missing_purpose(chain: &[Certificate], role: Role) -> Option<String> {
     ))
 }
 
-/// Pair a chain with the contents of its key file. The other arguments name the settings and the files in an error.
+/// Pair a chain with the contents of its key file. The other arguments name the settings and the
+/// files in an error.
 pub fn own_chain(
     chain: Vec<Certificate>,
     key: &[u8],
@@ -265,18 +278,31 @@ pub fn own_chain(
         algorithms::load_key(&provider(), key, certificate)
             .map_err(|why| format!("--{prefix}tls-key: {key_name} {why} {cert_name}"))
     };
-    let key = key_for(&chain[0]).map_err(|why| match chain.iter().position(|it| key_for(it).is_ok()) {
-        Some(place) => format!(
-            "--{prefix}tls-cert: {cert_name} has its certificates in the wrong order, because the key belongs to \
-             number {} of {}; put that one first, and its authorities after it",
-            place + 1,
-            chain.len()
-        ),
-        None => why,
+    let key = key_for(&chain[0]).map_err(|why| {
+        match chain
+            .iter()
+            .position(|certificate| key_for(certificate).is_ok())
+        {
+            Some(place) => format!(
+                "--{prefix}tls-cert: {cert_name} has its certificates in the wrong order, \
+                 because the key belongs to number {} of {}; put that one first, and its \
+                 authorities after it",
+                place + 1,
+                chain.len()
+            ),
+            None => why,
+        }
     })?;
     // `with_single_cert` would refuse certificates that only the other side has to understand.
     Ok(Arc::new(
-        CertifiedKey::new(chain.into_iter().map(|it| it.der).collect(), key).into(),
+        CertifiedKey::new(
+            chain
+                .into_iter()
+                .map(|certificate| certificate.der)
+                .collect(),
+            key,
+        )
+        .into(),
     ))
 }
 
@@ -294,7 +320,8 @@ fn dial_config(verifier: Dialed, own: Option<Arc<SingleCertAndKey>>) -> Checked<
     Ok(Arc::new(config))
 }
 
-/// Return the configuration of `ticketingd admin`. Like gRPC, it trusts each certificate, even if that isn't a root.
+/// Return the configuration of `ticketingd admin`. Like gRPC, it trusts each certificate, even if
+/// that isn't a root.
 pub fn caller_config(
     trusted: Vec<Certificate>,
     own: Option<Arc<SingleCertAndKey>>,

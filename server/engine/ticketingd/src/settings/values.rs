@@ -34,7 +34,8 @@ impl Kind {
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
             Kind::Size => "a size such as 512MiB or 1GiB".into(),
             Kind::Duration(low, high) => {
-                let (low, high) = (show_duration(low), show_duration(high));
+                let low = show_duration(low);
+                let high = show_duration(high);
                 format!(
                     "a duration from {low} to {high} with its unit, like 90s, 1.5s, 5min or 1h30m"
                 )
@@ -82,8 +83,8 @@ impl Kind {
             _ => {}
         }
         for part in text.split(',') {
-            let address =
-                Address::parse(part.trim()).filter(|it| self.may_be_unix() || !it.is_unix())?;
+            let address = Address::parse(part.trim())
+                .filter(|address| self.may_be_unix() || !address.is_unix())?;
             if !found.contains(&address) {
                 found.push(address);
             }
@@ -124,7 +125,7 @@ pub fn host_names(text: &str) -> Option<Vec<String>> {
     let is_name = |name: &&str| {
         let has_letters = name
             .bytes()
-            .all(|it| it.is_ascii_alphanumeric() || b".-".contains(&it));
+            .all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
         has_letters && (1..=254).contains(&name.len()) && name.trim_matches(['.', '-']) == *name
     };
     text.split(',')
@@ -143,17 +144,19 @@ fn digits(text: &str) -> Option<u64> {
 /// Parse a duration by the rules in `spec/durations.txt`, and round it up to whole milliseconds.
 fn duration_ms(text: &str) -> Option<u64> {
     const SCALE: u128 = 1_000_000_000;
-    let (mut rest, mut units, mut total) = (text.trim(), UNITS.iter(), 0);
+    let mut rest = text.trim();
+    let mut units = UNITS.iter();
+    let mut total = 0;
     if rest == "0" {
         return Some(0);
     }
     loop {
         let (number, after) =
-            rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.')?);
+            rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?);
         let after = after.trim_start();
         let (word, after) = after.split_at(
             after
-                .find(|it: char| !it.is_ascii_lowercase())
+                .find(|letter: char| !letter.is_ascii_lowercase())
                 .unwrap_or(after.len()),
         );
         let (unit_ms, _) = units.find(|(_, words)| words.contains(&word))?;
@@ -173,11 +176,11 @@ fn duration_ms(text: &str) -> Option<u64> {
 fn size_bytes(text: &str) -> Option<u64> {
     let text = text.to_ascii_lowercase();
     let (number, unit) = text.split_at(
-        text.find(|it: char| !it.is_ascii_digit() && it != '.')
+        text.find(|letter: char| !letter.is_ascii_digit() && letter != '.')
             .unwrap_or(text.len()),
     );
     let unit = unit.trim_start_matches(' ');
-    let power = |letter| Some(b"kmgt".iter().position(|&it| it == letter)? as u32 + 1);
+    let power = |letter| Some(b"kmgt".iter().position(|&prefix| prefix == letter)? as u32 + 1);
     let unit_bytes = match *unit.strip_suffix('b').unwrap_or(unit).as_bytes() {
         [] => 1,
         [letter] => 1000_u128.pow(power(letter)?),
@@ -234,7 +237,7 @@ impl Address {
                 .is_ok()
                 .then_some(host)?,
             None if host.is_empty()
-                || host.contains(|it: char| it == ':' || !it.is_ascii_graphic()) =>
+                || host.contains(|letter: char| letter == ':' || !letter.is_ascii_graphic()) =>
             {
                 return None
             }
@@ -251,8 +254,9 @@ impl Address {
 
     /// Parse an address that others can connect to: no Unix socket, wildcard or port 0.
     fn parse_remote(text: &str) -> Option<Self> {
-        Address::parse(text)
-            .filter(|it| matches!(it, Address::Tcp(_, 1..)) && it.reachable() == *it)
+        Address::parse(text).filter(|address| {
+            matches!(address, Address::Tcp(_, 1..)) && address.reachable() == *address
+        })
     }
 
     pub fn is_unix(&self) -> bool {
@@ -331,7 +335,7 @@ mod tests {
         let cases: Vec<_> = all
             .lines()
             .filter(|line| !line.starts_with('#'))
-            .flat_map(|it| it.split_once('\t'))
+            .flat_map(|line| line.split_once('\t'))
             .collect();
         assert!(cases.len() > 30);
         for (result, quoted) in cases {

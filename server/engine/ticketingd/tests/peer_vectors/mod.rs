@@ -33,11 +33,11 @@ pub fn named(start: &str) -> Vec<(String, Vec<u8>, String)> {
     let lines = all
         .lines()
         .filter(|line| line.contains(&format!("\"id\": \"{start}")));
-    let found = Vec::from_iter(lines.map(|it| {
+    let found = Vec::from_iter(lines.map(|line| {
         (
-            values(it, "id")[0].into(),
-            unhex(values(it, "wire")[0]),
-            it.into(),
+            values(line, "id")[0].into(),
+            unhex(values(line, "wire")[0]),
+            line.into(),
         )
     }));
     assert!(!found.is_empty());
@@ -57,7 +57,8 @@ pub fn split(wire: &[u8]) -> Vec<(u8, Vec<u8>)> {
     .collect()
 }
 
-/// Assert that `shown`, which is a value as `Debug` shows it, has these fields as the vector has them.
+/// Assert that `shown`, which is a value as `Debug` shows it, has these fields as the vector has
+/// them.
 fn assert_fields(id: &str, shown: &str, vector: &str, names: &str) {
     let shown = shown.replace("Some(", "").replace([',', ')'], " ");
     for name in names.split(' ') {
@@ -72,8 +73,9 @@ fn assert_fields(id: &str, shown: &str, vector: &str, names: &str) {
 
 #[test]
 fn messages() {
-    let names = "term prev_index prev_term commit round stamp accepted index hint_index hint_term received \
-        has_given_way is_receiving extra_ms pre last_index last_term transfer campaign granted slots";
+    let names = "term prev_index prev_term commit round stamp accepted index hint_index \
+                 hint_term received has_given_way is_receiving extra_ms pre last_index last_term \
+                 transfer campaign granted slots";
     let mut others = Vec::new();
     for (id, wire, line) in named("frame/") {
         let (kind, body) = &split(&wire)[0];
@@ -107,7 +109,8 @@ fn echoes() {
     };
     let [sent_ns, to_majority_ns] =
         ["sent_ns", "to_majority_ns"].map(|name| values(line, name)[0].parse().unwrap());
-    let (mut trip, mut out) = (RoundTrip::default(), Vec::new());
+    let mut trip = RoundTrip::default();
+    let mut out = Vec::new();
     RoundTrip::ask(&mut out, sent_ns, to_majority_ns);
     let body = &split(echo)[0].1;
     assert_eq!(

@@ -54,10 +54,15 @@ impl Clients {
                         }
                         continue;
                     }
-                    Ok(Some(_)) => "a client was refused, because the server needs its remaining open files; raise \
-                                    LimitNOFILE (ulimit -n)"
-                        .into(),
-                    Err(error) => format!("no client can be accepted: {}", ticketing_node::explain(&error)),
+                    Ok(Some(_)) => {
+                        "a client was refused, because the server needs its remaining open \
+                         files; raise LimitNOFILE (ulimit -n)"
+                            .into()
+                    }
+                    Err(error) => format!(
+                        "no client can be accepted: {}",
+                        ticketing_node::explain(&error)
+                    ),
                 };
                 let fields = || vec![("resource", Value::text("files"))];
                 self.log
@@ -97,10 +102,8 @@ impl Clients {
         match arrival {
             Arrival::Unrelayed(accepted) => self.open(registry, core, accepted, false, now),
             Arrival::Relayed(socket, address) => {
-                let (dispatcher, transport) = (
-                    core.dispatcher(),
-                    self.tls.as_ref().map_or("tcp", |_| "tls"),
-                );
+                let dispatcher = core.dispatcher();
+                let transport = self.tls.as_ref().map_or("tcp", |_| "tls");
                 let handle = dispatcher.open(socket, address, transport, system::random(), now);
                 dispatcher.connections[handle].is_relayed = true;
                 dispatcher.connections[handle]
@@ -110,7 +113,8 @@ impl Clients {
         }
     }
 
-    /// Read from each queued client once, and return the number of bytes. `busy` clients share `SHARED_BYTES`.
+    /// Read from each queued client once, and return the number of bytes. `busy` clients share
+    /// `SHARED_BYTES`.
     pub fn read_requests(
         &mut self,
         core: &mut impl Core,
@@ -118,15 +122,13 @@ impl Clients {
         busy: usize,
         now: u64,
     ) -> usize {
-        let (room, mut total) = (
-            (SHARED_BYTES / busy.max(1)).clamp(SMALL_READ_BYTES, self.pace.part_bytes),
-            0,
-        );
+        let most_bytes = (SHARED_BYTES / busy.max(1)).clamp(SMALL_READ_BYTES, self.pace.part_bytes);
+        let mut total = 0;
         for _ in 0..self.queues.clients.len() {
             let Some(handle) = self.queues.clients.pop_front() else {
                 break;
             };
-            total += self.read(core, buffer, handle, room, now);
+            total += self.read(core, buffer, handle, most_bytes, now);
             if total >= TURN_BYTES {
                 break;
             }
@@ -154,13 +156,14 @@ impl Clients {
         }
     }
 
-    /// Pass up to `room` bytes from a queued connection to the dispatcher, and return their number.
+    /// Pass up to `most_bytes` bytes from a queued connection to the dispatcher, and return their
+    /// number.
     fn read(
         &mut self,
         core: &mut impl Core,
         buffer: &mut [u8],
         handle: u32,
-        room: usize,
+        most_bytes: usize,
         now: u64,
     ) -> usize {
         // The connection may have been closed or paused since it joined the queue.
@@ -172,8 +175,8 @@ impl Clients {
         {
             return 0;
         }
-        let room = room.min(core.dispatcher().part_bytes(handle));
-        if room == 0 {
+        let most_bytes = most_bytes.min(core.dispatcher().part_bytes(handle));
+        if most_bytes == 0 {
             self.queues.parked.push(handle);
             return 0;
         }
@@ -183,13 +186,14 @@ impl Clients {
             return 0;
         }
         let socket = &mut connection.socket;
-        let was_securing = socket.is_securing();
-        let result = socket.read(&mut buffer[..room]);
-        let (has_ended, is_securing, wants_write) =
-            (socket.has_ended, socket.is_securing(), socket.wants_write());
-        let is_unfinished = has_ended && is_securing && socket.has_spoken();
+        let was_in_tls_handshake = socket.is_in_tls_handshake();
+        let result = socket.read(&mut buffer[..most_bytes]);
+        let has_ended = socket.has_ended;
+        let is_in_tls_handshake = socket.is_in_tls_handshake();
+        let wants_write = socket.wants_write();
+        let is_unfinished = has_ended && is_in_tls_handshake && socket.has_spoken();
         let bytes = *result.as_ref().unwrap_or(&0);
-        if was_securing && !is_securing {
+        if was_in_tls_handshake && !is_in_tls_handshake {
             core.dispatcher().await_hello(handle, now);
         }
         if bytes > 0 {
@@ -212,7 +216,7 @@ impl Clients {
     pub fn write(&mut self, registry: &Registry, core: &mut impl Core, handle: u32, now: u64) {
         let (socket, output) = core.dispatcher().connections[handle].output();
         let (bytes, is_full) = socket.write(output);
-        socket.await_room(registry, Source::Client(handle).into(), is_full);
+        socket.await_writable(registry, Source::Client(handle).into(), is_full);
         core.dispatcher().wrote(handle, bytes, is_full, now);
         let connection = &mut core.dispatcher().connections[handle];
         let has_said_all = matches!(connection.state, State::Lingering { .. }) && !is_full;

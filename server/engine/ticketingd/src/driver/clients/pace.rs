@@ -9,6 +9,7 @@ const PART_NS: u64 = 100_000;
 const PART_BYTES_MIN: usize = 1024;
 
 pub struct Pace {
+    /// The most that is read from one connection in a turn.
     pub part_bytes: usize,
 }
 

@@ -11,11 +11,12 @@ use crate::driver::os::socket::Socket;
 pub struct Queues {
     pub clients: VecDeque<u32>,
     pub handshakes: VecDeque<u32>,
-    /// The numbers and handles of the TLS connections that wait for a signature. They come after the other
-    /// handshakes, so that no signature goes to waste. The newest is first, because in a crowd the oldest
-    /// are about to give up.
+    /// The numbers and handles of the TLS connections that wait for a signature. They come after
+    /// the other handshakes, so that no signature goes to waste. The newest is first, because in a
+    /// crowd the oldest are about to give up.
     pub unsigned: BTreeSet<(u64, u32)>,
-    /// The connections whose input must wait until the log has taken more requests. They count as queued.
+    /// The connections whose input must wait until the log has taken more requests. They count as
+    /// queued.
     pub parked: Vec<u32>,
 }
 
@@ -33,11 +34,10 @@ impl Queues {
             }
             connection.socket.is_queued = true;
             if connection.is_in_handshake() {
-                &mut self.handshakes
+                self.handshakes.push_back(handle);
             } else {
-                &mut self.clients
+                self.clients.push_back(handle);
             }
-            .push_back(handle);
         }
     }
 

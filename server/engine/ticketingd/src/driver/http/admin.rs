@@ -66,10 +66,12 @@ enum Step {
     Queued(Request),
     Running(Box<Call>),
     Writing(Response),
-    /// The response is out. Closing a socket with unread input would reset it, so the peer closes first.
+    /// The response is out. Closing a socket with unread input would reset it, so the peer closes
+    /// first.
     Closing,
 }
 
+/// A connection to the admin port, which carries one call.
 struct Caller {
     number: u32,
     socket: Socket,
@@ -77,7 +79,9 @@ struct Caller {
     step: Step,
     /// The lane in which this connection has a place.
     lane: Option<Lane>,
+    /// When the current step times out. A running call has its own timeouts.
     until_ns: u64,
+    /// False from a write that fills the socket until the poll's next event.
     may_write: bool,
 }
 
@@ -103,18 +107,17 @@ impl Caller {
         }
         let (bytes, is_full) = self.socket.write(unsent);
         self.socket
-            .await_room(registry, Source::Caller(self.number).into(), is_full);
+            .await_writable(registry, Source::Admin(self.number).into(), is_full);
         self.may_write = !is_full;
         if let Step::Writing(response) = &mut self.step {
             response.advance(bytes);
-            self.until_ns = if bytes > 0 {
-                now + TIMEOUT_NS
-            } else {
-                self.until_ns
-            };
+            if bytes > 0 {
+                self.until_ns = now + TIMEOUT_NS;
+            }
             if response.unsent().is_empty() && !is_full {
                 self.socket.end_writing();
-                (self.step, self.lane) = (Step::Closing, None);
+                self.step = Step::Closing;
+                self.lane = None;
             }
         }
     }
@@ -170,7 +173,8 @@ impl Admin {
             .for_each(|caller| caller.until_ns += stall_ns);
     }
 
-    /// Do a bounded amount of work, and return when to call again. The core must have ended its turn.
+    /// Do a bounded amount of work, and return when to call again. The core must have ended its
+    /// turn.
     pub fn turn(
         &mut self,
         registry: &Registry,
@@ -215,7 +219,12 @@ impl Admin {
                 } else {
                     share(KEPT_FOR_ADMIN)
                 };
-                while self.callers.len() >= most && self.evict() {}
+                while self.callers.len() >= most {
+                    let has_evicted = self.evict();
+                    if !has_evicted {
+                        break;
+                    }
+                }
                 if self.callers.len() < most {
                     self.open(
                         accepted,
@@ -268,10 +277,12 @@ impl Admin {
             certified_name: None,
             may_be_rebound: !is_unix && tls.is_none(),
         };
-        let (number, mut socket) = (self.next_number, Socket::new(accepted.stream, tls));
+        let number = self.next_number;
+        let mut socket = Socket::new(accepted.stream, tls);
         self.next_number = (number + 1) % Source::NUMBERS;
-        socket.register(registry, Source::Caller(number).into());
-        let (step, until_ns) = (Step::Reading(Reader::default()), now + TIMEOUT_NS);
+        socket.register(registry, Source::Admin(number).into());
+        let step = Step::Reading(Reader::default());
+        let until_ns = now + TIMEOUT_NS;
         self.callers.push_back(Caller {
             number,
             socket,
@@ -295,7 +306,8 @@ impl Admin {
         if caller.socket.may_have_input() {
             self.read(caller, now);
         }
-        caller.step = match std::mem::replace(&mut caller.step, Step::Closing) {
+        let step = std::mem::replace(&mut caller.step, Step::Closing);
+        caller.step = match step {
             Step::Queued(request)
                 if Lane::of(request.method).is_none_or(|lane| self.has_place(lane)) =>
             {
@@ -319,7 +331,8 @@ impl Admin {
             }) {
                 Progress::Pending(due_ns) => return Some(due_ns),
                 Progress::Done(response) => {
-                    (caller.step, caller.until_ns) = (Step::Writing(response), now + TIMEOUT_NS)
+                    caller.step = Step::Writing(response);
+                    caller.until_ns = now + TIMEOUT_NS;
                 }
             }
         }
@@ -349,7 +362,8 @@ impl Admin {
             let fields = || vec![("peer", Value::text(&caller.peer.address))];
             self.log
                 .limited(now, Level::Warning, "tls_failed", &text, fields);
-            (caller.step, caller.lane) = (Step::Closing, None);
+            caller.step = Step::Closing;
+            caller.lane = None;
             0
         });
         let (Step::Reading(reader), 1..) = (&mut caller.step, bytes) else {
@@ -360,7 +374,7 @@ impl Admin {
                 .socket
                 .peer_certificate()
                 .and_then(Certificate::parse)
-                .map(|it| it.common_names());
+                .map(|certificate| certificate.common_names());
             caller.peer.certified_name = names
                 .filter(|names| !names.is_empty())
                 .map(|names| names.join(","));
@@ -368,7 +382,8 @@ impl Admin {
         match reader.feed(&buffer[..bytes], &self.guard, &caller.peer) {
             Ok(None) => {}
             Ok(Some(request)) => {
-                (caller.step, caller.until_ns) = (Step::Queued(request), now + QUEUED_NS)
+                caller.step = Step::Queued(request);
+                caller.until_ns = now + QUEUED_NS;
             }
             Err(denial) => {
                 let Denial {

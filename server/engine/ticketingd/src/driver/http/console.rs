@@ -1,5 +1,5 @@
-//! Gives the console a share of the event loop. One query runs at a time, in slices that take at most
-//! half of the loop's time.
+//! Gives the console a share of the event loop. One query runs at a time, in slices that take at
+//! most half of the loop's time.
 
 use std::collections::VecDeque;
 
@@ -19,10 +19,13 @@ use crate::settings::cluster::ClusterSettings;
 use crate::settings::values::Address;
 use crate::status::seconds;
 
+/// How long a query may run in one turn.
 const SLICE_NS: u64 = MS / 2;
 /// The most answers that are kept for reuse.
 const ANSWERS_MAX: usize = 8;
+/// A page that takes at most this much CPU time is never reused.
 const CHEAP_NS: u64 = 2 * MS;
+/// Any other page is reused for this many times its CPU time.
 const FRESH_FOR_COSTS: u64 = 50;
 
 /// Return for how long a page is reused that took this long to make.
@@ -51,13 +54,17 @@ struct Answer {
 pub struct Console {
     /// When the next turn is due.
     pub due_ns: u64,
+    /// How to turn the actions on, or empty if they are on.
     actions_off: &'static str,
     history: History,
     sample_at_ns: u64,
-    /// The last entry of the log at the start. Its replay would look like load, so samples begin after it.
+    /// The last entry of the log at the start. Its replay would look like load, so samples begin
+    /// after it.
     replay_until: u64,
-    /// The query and its cost so far. It goes on if its visitor leaves, so that a repeated request gets the answer.
+    /// The query and its cost so far. It goes on if its visitor leaves, so that a repeated request
+    /// gets the answer.
     running: Option<(Query, Running, u64)>,
+    /// The earliest time for the next slice.
     slice_at_ns: u64,
     answers: VecDeque<Answer>,
 }
@@ -72,7 +79,8 @@ impl Console {
         }
     }
 
-    /// Do a bounded amount of work. An answer may last only for this turn, so `go_on` must follow for all visitors.
+    /// Do a bounded amount of work. An answer may last only for this turn, so `resume` must follow
+    /// for all visitors.
     pub fn turn(&mut self, host: &Host<impl Backend>) {
         let now = host.now;
         if now >= self.sample_at_ns {
@@ -107,13 +115,15 @@ impl Console {
         let Some((query, running, cost_ns)) = &mut self.running else {
             return;
         };
-        let (end_ns, begun_ns) = (clock_ns() + SLICE_NS, cpu_clock_ns());
+        let end_ns = clock_ns() + SLICE_NS;
+        let begun_ns = cpu_clock_ns();
         let mut fields = running.step(host, &self.history, self.actions_off);
         while fields.is_none() && clock_ns() < end_ns {
             fields = running.step(host, &self.history, self.actions_off);
         }
         let took_ns = cpu_clock_ns() - begun_ns;
-        (*cost_ns, self.slice_at_ns) = (*cost_ns + took_ns, clock_ns() + took_ns);
+        *cost_ns += took_ns;
+        self.slice_at_ns = clock_ns() + took_ns;
         let Some(fields) = fields else { return };
         // Only a list of keys says how old it is.
         let fresh_ns = if matches!(query, Query::Keys { .. }) {
@@ -132,7 +142,7 @@ impl Console {
     }
 
     /// Return the response to a request, or None if it has to wait for a later turn.
-    pub fn go_on(
+    pub fn resume(
         &mut self,
         request: &Request,
         work: &mut Work,
@@ -189,8 +199,8 @@ pub fn announced<'a>(
         }
         (address, _) => address.map_or(String::new(), Address::to_string),
     };
-    // A card has one byte for the length.
+    // The card, with which a node introduces itself to its peers, has one byte for the length.
     Some(address)
-        .filter(|it| it.len() <= u8::MAX.into())
+        .filter(|address| address.len() <= u8::MAX.into())
         .unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Serves metrics, probes, `/status` and the console. It shares a thread with the clients, so its connections, its
-//! rate and its cost are limited.
+//! Serves metrics, probes, `/status` and the console. It shares a thread with the clients, so its
+//! connections, its rate and its cost are limited.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ use crate::driver::os::socket::Socket;
 use crate::driver::os::source::Source;
 use crate::driver::os::system;
 use crate::http::{
-    self, Asker, Denial, Guarded, Guards, Page, Request, BAD_REQUEST, JSON, OK, TEXT,
+    self, Denial, Guarded, GuardedRequest, Guards, Page, Request, BAD_REQUEST, JSON, OK, TEXT,
 };
 use crate::metrics::{self, Process};
 use crate::settings::Settings;
@@ -32,32 +32,39 @@ use crate::status;
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPTS_PER_TURN: usize = 8;
 const TIMEOUT_NS: u64 = 10 * SECOND;
+/// The size of the token bucket for metrics, `/status` and the console. Probes need no token.
 const SCRAPES_BURST: u64 = 20;
 const NS_PER_SCRAPE: u64 = 10 * MS;
 
 /// A page, and the time until which it is reused.
 #[derive(Default)]
-struct Costly(String, u64);
+struct Costly {
+    text: String,
+    fresh_until_ns: u64,
+}
 
 impl Costly {
     fn get(&mut self, now: u64, render: impl FnOnce() -> String) -> &str {
-        if now >= self.1 {
+        if now >= self.fresh_until_ns {
             let begun_ns = system::cpu_clock_ns();
-            self.0 = render();
-            self.1 = now + fresh_for_ns(system::cpu_clock_ns() - begun_ns);
+            self.text = render();
+            self.fresh_until_ns = now + fresh_for_ns(system::cpu_clock_ns() - begun_ns);
         }
-        &self.0
+        &self.text
     }
 }
 
 enum Step {
     Reading(Vec<u8>),
+    /// The rate limit delays the request.
     Waiting(Request),
+    /// The console is running a query or an action.
     Working(Request, Box<Work>),
     /// The rest of the response. Once it is sent, the peer is expected to close the connection.
     Writing(Vec<u8>),
 }
 
+/// A connection to the HTTP port, which carries one request.
 struct Visitor {
     number: u32,
     socket: Socket,
@@ -85,7 +92,8 @@ pub struct Web {
 
 impl Web {
     pub fn new(settings: &Settings, core: &impl Backend, log: Logger) -> Self {
-        let (status, admins) = (&settings.status, &settings.admin.secrets);
+        let status = &settings.status;
+        let admins = &settings.admin.secrets;
         let mut guard = Guard::new(status.token.as_slice(), &system::host_name());
         guard.host_names.extend_from_slice(&status.hosts);
         let guards = Guards {
@@ -111,11 +119,10 @@ impl Web {
         now: u64,
     ) -> Option<(&'a mut Console, Host<'a, C>)> {
         let console = self.console.as_deref_mut()?;
-        let (uptime_ns, loop_lag_ns) = (
-            now.saturating_sub(self.started_ns),
-            self.process.loop_lag_ns,
-        );
-        let (log, is_stop_asked) = (&self.log, &mut self.is_stop_asked);
+        let uptime_ns = now.saturating_sub(self.started_ns);
+        let loop_lag_ns = self.process.loop_lag_ns;
+        let log = &self.log;
+        let is_stop_asked = &mut self.is_stop_asked;
         Some((
             console,
             Host {
@@ -185,10 +192,12 @@ impl Web {
                 while self.visitors.len() >= most {
                     self.visitors.pop_front();
                 }
-                let (number, mut socket) = (self.next_number, Socket::new(accepted.stream, None));
+                let number = self.next_number;
+                let mut socket = Socket::new(accepted.stream, None);
                 self.next_number = (number + 1) % Source::NUMBERS;
-                socket.register(registry, Source::Visitor(number).into());
-                let (step, until_ns) = (Step::Reading(Vec::new()), now + TIMEOUT_NS);
+                socket.register(registry, Source::Http(number).into());
+                let step = Step::Reading(Vec::new());
+                let until_ns = now + TIMEOUT_NS;
                 self.visitors.push_back(Visitor {
                     number,
                     socket,
@@ -232,7 +241,7 @@ impl Web {
         if let (Step::Working(request, work), Some((console, mut host))) =
             (&mut *step, self.console(core, now))
         {
-            if let Some(response) = console.go_on(request, work, &mut host) {
+            if let Some(response) = console.resume(request, work, &mut host) {
                 *step = Step::Writing(response);
             }
         }
@@ -240,10 +249,11 @@ impl Web {
             Step::Reading(_) => !socket.has_ended,
             Step::Waiting(_) | Step::Working(..) => true,
             Step::Writing(rest) => {
-                if std::mem::take(&mut visitor.may_write) {
+                if visitor.may_write {
+                    visitor.may_write = false;
                     let (bytes, is_full) = socket.write(rest);
                     rest.drain(..bytes);
-                    socket.await_room(registry, Source::Visitor(visitor.number).into(), is_full);
+                    socket.await_writable(registry, Source::Http(visitor.number).into(), is_full);
                     if !is_full {
                         socket.end_writing();
                     }
@@ -279,42 +289,46 @@ impl Web {
                 });
                 request.response(OK, metrics::CONTENT_TYPE, text)
             }
-            Page::Guarded(page, asker) => match (*page, self.admit(*page, asker, socket, now)) {
-                (_, Err(denial)) => request.response(denial.status, TEXT, &denial.text),
-                (Guarded::Status, _) => {
-                    let (uptime_ns, loop_lag_ns) = (
-                        now.saturating_sub(self.started_ns),
-                        self.process.loop_lag_ns,
-                    );
-                    let text = self.status.get(now, || {
-                        status::page(core, uptime_ns, loop_lag_ns, now).to_string()
-                    });
-                    request.response(OK, JSON, text)
-                }
-                (Guarded::Asset(asset), _) => request.asset(asset),
-                (Guarded::Query(view), _) => match Query::parse(view, &asker.query) {
-                    Ok(query) => {
-                        return Step::Working(request.clone(), Box::new(Work::Query(query)))
+            Page::Guarded(page, guarded) => {
+                match (*page, self.admit(*page, guarded, socket, now)) {
+                    (_, Err(denial)) => request.response(denial.status, TEXT, &denial.text),
+                    (Guarded::Status, _) => {
+                        let uptime_ns = now.saturating_sub(self.started_ns);
+                        let loop_lag_ns = self.process.loop_lag_ns;
+                        let text = self.status.get(now, || {
+                            status::page(core, uptime_ns, loop_lag_ns, now).to_string()
+                        });
+                        request.response(OK, JSON, text)
                     }
-                    Err(text) => request.response(BAD_REQUEST, TEXT, &text),
-                },
-                (Guarded::Action(method), Ok(caller)) => {
-                    match Action::parse(method, &asker.query, caller, core) {
-                        Ok(action) => {
-                            return Step::Working(request.clone(), Box::new(Work::Action(action)))
+                    (Guarded::Asset(asset), _) => request.asset(asset),
+                    (Guarded::Query(view), _) => match Query::parse(view, &guarded.query) {
+                        Ok(query) => {
+                            return Step::Working(request.clone(), Box::new(Work::Query(query)))
                         }
-                        Err(refusal) => refused(request, &refusal),
+                        Err(text) => request.response(BAD_REQUEST, TEXT, &text),
+                    },
+                    (Guarded::Action(method), Ok(caller)) => {
+                        match Action::parse(method, &guarded.query, caller, core) {
+                            Ok(action) => {
+                                return Step::Working(
+                                    request.clone(),
+                                    Box::new(Work::Action(action)),
+                                )
+                            }
+                            Err(refusal) => refused(request, &refusal),
+                        }
                     }
                 }
-            },
+            }
         })
     }
 
-    /// Check whether a request may have a page, and log a suspicious one. Return the name of an action's secret.
+    /// Check whether a request may have a page, and log a suspicious one. Return the name of an
+    /// action's secret.
     fn admit(
         &self,
         page: Guarded,
-        asker: &Asker,
+        guarded: &GuardedRequest,
         socket: &Socket,
         now: u64,
     ) -> Result<String, Denial> {
@@ -325,14 +339,17 @@ impl Web {
             .and_then(|address| address.as_socket());
         let is_local = own_address.is_some_and(|address| address.ip().to_canonical().is_loopback());
         self.guards
-            .admit(page, asker, is_local)
+            .admit(page, guarded, is_local)
             .map(String::from)
             .inspect_err(|denial| {
                 let Some(event) = denial.event else { return };
                 let fields = || {
                     vec![
-                        ("path", Value::text(&asker.path)),
-                        ("host", Value::Text(asker.host.clone().unwrap_or_default())),
+                        ("path", Value::text(&guarded.path)),
+                        (
+                            "host",
+                            Value::Text(guarded.host.clone().unwrap_or_default()),
+                        ),
                     ]
                 };
                 self.log.limited(now, Level::Warning, event, "", fields);

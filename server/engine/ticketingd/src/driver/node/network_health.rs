@@ -19,19 +19,21 @@ const SKEW_MS: u64 = 10_000;
 const SKEW_CHECKS: u64 = 3;
 /// A round trip is reported from this length on.
 const SLOW_PEER_NS: u64 = 150 * MS;
-const AGAIN_NS: u64 = 60 * SECOND;
+/// How often a lasting problem is logged again.
+const REPEAT_NS: u64 = 60 * SECOND;
 const MTU: &str =
     "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels";
 
-/// Return the longest round trip to a majority with which a leader is confirmed without a gap.
+/// Return the longest round trip to a quorum with which the leader lease is renewed before it ends,
+/// without a timeout extension.
 fn round_trip_max_ns(timing: &Timing) -> u64 {
     timing.confirmed_for_ns - timing.heartbeat_ns
 }
 
 fn limit(timing: &Timing) -> String {
     format!(
-        "for a leader to grant anything, it must stay below {} ms, or {} ms if all links are slow; put a majority of \
-         the nodes closer together",
+        "for a leader to grant anything, it must stay below {} ms, or {} ms if all links are \
+         slow; put a majority of the nodes closer together",
         round_trip_max_ns(timing) / MS,
         (round_trip_max_ns(timing) + timing.extra_max_ns) / MS
     )
@@ -70,12 +72,17 @@ enum Trouble {
 
 /// What one check has found.
 pub struct Findings {
+    /// By slot, how many milliseconds the peer's wall clock is ahead.
     clocks: Vec<(u8, i64)>,
+    /// By slot.
     round_trips_ns: Vec<(u8, u64)>,
+    /// The slots of the followers that answer heartbeats, but receive no entries.
     cut_off: Vec<u8>,
-    /// When this node last gave way, and why.
-    setback: Option<(u64, Cause)>,
+    /// When this node last stepped down because it couldn't serve as the leader, and why.
+    step_down: Option<(u64, Cause)>,
     timing: Timing,
+    /// The timeout extension: the time by which slow links lengthen the election timeout and the
+    /// leader lease.
     extra_ns: u64,
 }
 
@@ -89,7 +96,7 @@ impl Findings {
                 .into_iter()
                 .filter_map(|node| raft.configuration().slot_of(node))
                 .collect(),
-            setback: raft.setbacks.last,
+            step_down: raft.setbacks.last,
             timing: raft.timing,
             extra_ns: raft.timer.extra_ns,
         }
@@ -100,8 +107,9 @@ impl Findings {
 pub struct NetworkHealth {
     /// For each slot, how many checks in a row have found its clock to be far off.
     skewed: BTreeMap<u8, u64>,
+    /// When each problem was last logged for each slot.
     warned_ns: BTreeMap<(Trouble, u8), u64>,
-    logged_setback: Option<(u64, Cause)>,
+    logged_step_down: Option<(u64, Cause)>,
 }
 
 impl NetworkHealth {
@@ -116,16 +124,14 @@ impl NetworkHealth {
             .filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > SKEW_MS);
         let before = std::mem::take(&mut self.skewed);
         for (slot, ahead_ms) in far {
-            if *self
-                .skewed
-                .entry(slot)
-                .or_insert(before.get(&slot).unwrap_or(&0) + 1)
-                == SKEW_CHECKS
-            {
+            let checks = before.get(&slot).unwrap_or(&0) + 1;
+            self.skewed.insert(slot, checks);
+            if checks == SKEW_CHECKS {
                 let ahead_s = (ahead_ms as f64 / 1e3).round_ties_even() as i64;
                 let text = format!(
-                    "the clock of slot {slot} is {} {} this node's. A leader with a fast clock raises all later \
-                     tokens, so a restore or recovery then needs --tokens-above; synchronise the clocks",
+                    "the clock of slot {slot} is {} {} this node's. A leader with a fast clock \
+                     raises all later tokens, so a restore or recovery then needs --tokens-above; \
+                     synchronise the clocks",
                     show_duration(ahead_s.unsigned_abs() * 1_000),
                     if ahead_s > 0 { "ahead of" } else { "behind" }
                 );
@@ -145,7 +151,7 @@ impl NetworkHealth {
             } else {
                 Trouble::Slow
             };
-            if delay_ns >= SLOW_PEER_NS && self.is_due(trouble, slot, now) {
+            if delay_ns >= SLOW_PEER_NS && self.claim_warning(trouble, slot, now) {
                 let ms = delay_ns / MS;
                 let text = format!(
                     "the round trip to slot {slot} takes {ms} ms; {}",
@@ -161,11 +167,10 @@ impl NetworkHealth {
                 );
             }
         }
-        for slot in found
-            .cut_off
-            .into_iter()
-            .filter(|&slot| self.is_due(Trouble::CutOff, slot, now))
-        {
+        for slot in found.cut_off {
+            if !self.claim_warning(Trouble::CutOff, slot, now) {
+                continue;
+            }
             let text =
                 format!("slot {slot} answers heartbeats, but receives no log entries; {MTU}");
             warn(
@@ -174,8 +179,9 @@ impl NetworkHealth {
                 vec![("slot", Value::plain(slot))],
             );
         }
-        if std::mem::replace(&mut self.logged_setback, found.setback) != found.setback {
-            let (event, what) = match found.setback {
+        if self.logged_step_down != found.step_down {
+            self.logged_step_down = found.step_down;
+            let (event, what) = match found.step_down {
                 Some((_, Cause::Undelivered)) => (
                     "entries_not_received",
                     format!(", but received no log entries; {MTU}"),
@@ -193,12 +199,13 @@ impl NetworkHealth {
         }
     }
 
-    fn is_due(&mut self, trouble: Trouble, slot: u8, now: u64) -> bool {
+    /// Return whether a problem should be logged now, and if so, record that it was.
+    fn claim_warning(&mut self, trouble: Trouble, slot: u8, now: u64) -> bool {
         let key = (trouble, slot);
         let is_due = self
             .warned_ns
             .get(&key)
-            .is_none_or(|&warned_ns| now >= warned_ns + AGAIN_NS);
+            .is_none_or(|&warned_ns| now >= warned_ns + REPEAT_NS);
         if is_due {
             self.warned_ns.insert(key, now);
         }
@@ -210,7 +217,8 @@ impl NetworkHealth {
 mod tests {
     use super::*;
 
-    /// Check once a second for 70 s, and return each line's second and its text from the event's name on.
+    /// Check once a second for 70 s, and return each line's second and its text from the event's
+    /// name on.
     fn logged(change: impl Fn(u64, &mut Findings)) -> Vec<(u64, String)> {
         let (lines, written) = std::sync::mpsc::channel();
         let log = Logger::new(
@@ -219,15 +227,15 @@ mod tests {
             false,
             Level::Info,
         );
-        let (mut health, mut all) = (NetworkHealth::default(), Vec::new());
+        let mut health = NetworkHealth::default();
+        let mut all = Vec::new();
         for second in 0..70 {
-            let (clocks, round_trips_ns, cut_off, setback, timing) = Default::default();
             let mut found = Findings {
-                clocks,
-                round_trips_ns,
-                cut_off,
-                setback,
-                timing,
+                clocks: Vec::new(),
+                round_trips_ns: Vec::new(),
+                cut_off: Vec::new(),
+                step_down: None,
+                timing: Timing::default(),
                 extra_ns: 0,
             };
             change(second, &mut found);
@@ -277,9 +285,10 @@ mod tests {
             ];
             found.cut_off = Vec::from_iter((second >= 5).then_some(2));
         });
-        let slow = "peer_slow slot=1 round_trip_ms=150: the round trip to slot 1 takes 150 ms; for a leader to grant \
-                    anything, it must stay below 300 ms, or 700 ms";
-        let cut_off = "entries_not_received slot=2: slot 2 answers heartbeats, but receives no log entries; small";
+        let slow = "peer_slow slot=1 round_trip_ms=150: the round trip to slot 1 takes 150 ms; \
+                    for a leader to grant anything, it must stay below 300 ms, or 700 ms";
+        let cut_off = "entries_not_received slot=2: slot 2 answers heartbeats, but receives no \
+                       log entries; small";
         expect(
             &found,
             &[
@@ -293,16 +302,14 @@ mod tests {
     }
 
     #[test]
-    fn giving_way_is_logged_each_time_with_its_cause() {
+    fn stepping_down_is_logged_each_time_with_its_cause() {
         let found = logged(|second, found| {
-            found.setback =
+            found.step_down =
                 [None, Some((1, Cause::Undelivered)), Some((2, Cause::Late))][second as usize / 30];
         });
         let text = "this leader gave way, because a majority answered its heartbeats";
-        let (undelivered, late) = (
-            format!("entries_not_received: {text}, but"),
-            format!("peer_slow: {text} too late"),
-        );
+        let undelivered = format!("entries_not_received: {text}, but");
+        let late = format!("peer_slow: {text} too late");
         expect(&found, &[(30, &undelivered), (60, &late)]);
     }
 }

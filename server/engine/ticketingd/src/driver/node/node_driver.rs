@@ -1,5 +1,9 @@
-//! Connects a node to its disk and its peers. `ClusterNode` makes all decisions, `Interpreter` says what to
-//! write and send, and `RealIo` does it.
+//! Connects a node to its disk and its peers. `ClusterNode` makes all decisions, `Interpreter` says
+//! what to write and send, and `RealIo` does it.
+//!
+//! Only the event loop's thread touches the node. Other threads queue their results as `Event`s,
+//! which `end_turn` passes on before it runs the node's turn. A save is therefore never durable in
+//! the turn that makes it.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -25,7 +29,7 @@ use super::disk::space::Space;
 use super::disk::writer::{self, Writer};
 use super::node_health::{is_restore_pause, NodeHealth};
 use super::open_node::{failure, lock, open_node, OpenedNode};
-use super::peers::{Peers, Plumbing, Unreadable};
+use super::peers::{PeerIo, Peers, Unreadable};
 use super::real_io::{Event, Inbox, RealIo, TurnReport};
 use super::snapshot_waiters::SnapshotWaiters;
 use crate::backend::{Backend, LogIndexes, NodeCounts, NodeReport, Pause, SnapshotWaiter};
@@ -51,15 +55,19 @@ pub struct NodeDriver {
     pub is_new: bool,
     interpreter: Interpreter,
     io: RealIo,
+    /// The results of the other threads.
     events: Receiver<Event>,
     health: NodeHealth,
     space: Arc<Space>,
     snapshot_waiters: SnapshotWaiters,
     /// When the snapshot in progress was begun.
     snapshot_begun_ns: Option<u64>,
-    /// The last leader that this node has known of, and its term.
-    last_leader: (u64, u64),
-    /// The senders of the snapshots that are being decoded.
+    /// The node id of the last leader that this node has known of, or 0.
+    last_leader: u64,
+    /// That leader's term, or 0.
+    last_leader_term: u64,
+    /// The node ids of the senders whose snapshots are being decoded. The node is told in each turn
+    /// that it is still receiving from them.
     decoding: Vec<u64>,
     /// Whether the node is about to stop.
     is_leaving: bool,
@@ -75,7 +83,8 @@ impl NodeDriver {
         log: Logger,
         waker: Arc<Waker>,
     ) -> Result<Self, Failure> {
-        // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process without a message.
+        // Beyond `ulimit -f`, a write must fail like any other, instead of ending the process
+        // without a message.
         #[cfg(unix)]
         signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::default())?;
         let disk::Locked {
@@ -101,7 +110,8 @@ impl NodeDriver {
             .map_err(|error| failure(path, error.into()))?;
         let counts = NodeCounts::new(wal_bytes, space.left());
         let (sender, events) = channel();
-        let (reader, inbox) = (store.reader().clone(), Inbox(sender, waker));
+        let reader = store.reader().clone();
+        let inbox = Inbox { sender, waker };
         let writer = Writer::start(store, is_gone, space.clone(), {
             let inbox = inbox.clone();
             move |event| inbox.put(Event::Writer(event))
@@ -118,15 +128,16 @@ impl NodeDriver {
             space,
             snapshot_waiters: SnapshotWaiters::default(),
             snapshot_begun_ns: None,
-            last_leader: (0, 0),
+            last_leader: 0,
+            last_leader_term: 0,
             decoding: Vec::new(),
             is_leaving: false,
             has_replayed: false,
         })
     }
 
-    /// Save and send the new entries, and apply the committed ones. Return when the next turn is due, or `NEVER`.
-    /// After an error, nothing more may be sent to clients.
+    /// Save and send the new entries, and apply the committed ones. Return when the next turn is
+    /// due, or `NEVER`. After an error, nothing more may be sent to clients.
     pub fn end_turn(&mut self, now: u64) -> Result<u64, Failure> {
         while let Ok(event) = self.events.try_recv() {
             self.on_event(event, now)?;
@@ -146,11 +157,8 @@ impl NodeDriver {
         }
         let due_ns = due_ns.min(self.serve_peers(offers, now)?);
         self.after_turn(now);
-        Ok(if self.note_snapshots(installed, compacted, now) {
-            now
-        } else {
-            due_ns
-        })
+        let needs_turn = self.note_snapshots(installed, compacted, now);
+        Ok(if needs_turn { now } else { due_ns })
     }
 
     /// Whether the log from before the start has yet to be applied, and that needs no peers.
@@ -171,13 +179,13 @@ impl NodeDriver {
             reading,
             ..
         } = &self.io;
-        let plumbing = Plumbing {
+        let peer_io = PeerIo {
             registry,
-            waker: inbox.1.clone(),
+            waker: inbox.waker.clone(),
             reader: reader.clone(),
             reading: reading.clone(),
         };
-        let peers = Peers::new(&self.node, cluster, listeners, plumbing, self.log.clone())?;
+        let peers = Peers::new(&self.node, cluster, listeners, peer_io, self.log.clone())?;
         Ok(self.io.peers.insert(peers))
     }
 
@@ -219,7 +227,8 @@ impl NodeDriver {
         })
     }
 
-    /// Use other cluster secrets. If one is removed, all relays end, because they may have been opened with it.
+    /// Use other cluster secrets. If one is removed, all relays end, because they may have been
+    /// opened with it.
     pub fn use_peer_secrets(&mut self, secrets: &[Secret], now: u64) {
         let Some(peers) = &mut self.io.peers else {
             return;
@@ -271,6 +280,7 @@ impl NodeDriver {
         self.io.peers.as_ref()
     }
 
+    /// Log why the process must exit with this code.
     fn fail(&self, code: u8, reason: &str) -> Failure {
         self.log.always(
             Level::Error,
@@ -298,8 +308,9 @@ impl NodeDriver {
                     .snapshot_written(&mut self.node, &snapshot, written.is_ok(), now);
                 self.on_snapshot_written(snapshot.index, written, now);
             }
-            writer::Event::Measured(bytes, room) => {
-                (self.counts.wal_bytes, self.counts.disk_room_bytes) = (bytes, room)
+            writer::Event::Measured(bytes, free_bytes) => {
+                self.counts.wal_bytes = bytes;
+                self.counts.disk_free_bytes = free_bytes;
             }
             writer::Event::LogGone if self.peers().is_some() => {
                 return Err(self.fail(
@@ -390,7 +401,8 @@ impl NodeDriver {
         Ok(())
     }
 
-    /// Return the file of a stored snapshot if it could be read, and give it to those who wait for it.
+    /// Return the file of a stored snapshot if it could be read, and give it to those who wait for
+    /// it.
     fn on_snapshot_read(
         &mut self,
         index: u64,
@@ -446,8 +458,9 @@ impl NodeDriver {
         };
         let due_ns = peers.after_turn(&mut self.node, now);
         // Entries before the base were deleted on purpose.
-        let is_needed = |unreadable: &Unreadable| unreadable.0 > self.node.raft().log.base_index();
-        let Some(Unreadable(first, error)) = peers.unreadable.take().filter(is_needed) else {
+        let is_needed =
+            |unreadable: &Unreadable| unreadable.first > self.node.raft().log.base_index();
+        let Some(Unreadable { first, error }) = peers.unreadable.take().filter(is_needed) else {
             return Ok(due_ns);
         };
         let problem = format!(
@@ -462,7 +475,8 @@ impl NodeDriver {
                 &format!("the log can't be read: {}. {}", explain(&error), rejoin()),
             ));
         } else if writer::is_temporary(&error) || first > self.node.replica().index {
-            // A snapshot can replace only applied entries, and a restarted leader may have applied none yet.
+            // A snapshot can replace only applied entries, and a restarted leader may have applied
+            // none yet.
             self.log
                 .limited(now, Level::Warning, "disk", &problem, Vec::new);
             self.health.not_sent(&problem, now);
@@ -473,12 +487,14 @@ impl NodeDriver {
     }
 
     /// Count leader changes. Warn if this node is the new leader, but can't grant tickets yet.
-    fn see_leader(&mut self, now: u64) {
+    fn check_leadership_change(&mut self, now: u64) {
         let raft = self.node.raft();
         let Some(leader) = raft.is_leader().then_some(raft.node_id).or(raft.leader) else {
             return;
         };
-        if std::mem::replace(&mut self.last_leader, (leader, raft.term)) != self.last_leader {
+        if leader != self.last_leader || raft.term != self.last_leader_term {
+            self.last_leader = leader;
+            self.last_leader_term = raft.term;
             self.counts.leader_changes += 1;
             if raft.is_leader() {
                 self.health.log_pause(&self.node, now);
@@ -489,18 +505,19 @@ impl NodeDriver {
     /// Note what the last turn has changed.
     fn after_turn(&mut self, now: u64) {
         self.health.check(&self.node, self.io.peers.as_ref(), now);
-        self.see_leader(now);
+        self.check_leadership_change(now);
         self.space.reserve(self.node.reserved_bytes());
         if !self.has_replayed
-            && self.last_leader.1 > 0
-            && self.node.replica().term == self.last_leader.1
+            && self.last_leader_term > 0
+            && self.node.replica().term == self.last_leader_term
         {
             self.has_replayed = true;
             memory::trim();
         }
     }
 
-    /// Hand a turn's snapshots to those who wait for one. Return whether another turn must follow at once.
+    /// Hand a turn's snapshots to those who wait for one. Return whether another turn must follow
+    /// at once.
     fn note_snapshots(
         &mut self,
         installed: Option<(u64, File)>,
@@ -548,15 +565,17 @@ impl Backend for NodeDriver {
     }
 
     fn report(&self, now: u64) -> Option<NodeReport<'_>> {
-        let (node, peers, status) = (&self.node, self.peers(), ClusterStatus::of(&self.node));
+        let node = &self.node;
+        let peers = self.peers();
+        let status = ClusterStatus::of(&self.node);
         Some(NodeReport {
             is_in_cluster: !node.settings.is_durable_alone,
             counts: &self.counts,
             redirects: &node.serving.mode.redirects,
-            log_room_bytes: node
+            log_free_bytes: node
                 .log_room()
                 .left()
-                .min(self.counts.disk_room_bytes as u64),
+                .min(self.counts.disk_free_bytes as u64),
             slow_sync_ns: self.health.slow_sync_ns(node, now),
             round_trips_ns: peers.map_or(Vec::new(), Peers::round_trips_ns),
             leader_console: peers
@@ -592,7 +611,7 @@ impl Backend for NodeDriver {
     fn connection_of(&self, client: u64) -> Option<&Connection<Socket>> {
         self.view()
             .connection_of(client)
-            .filter(|it| it.is_served_by_node())
+            .filter(|connection| connection.is_served_by_node())
     }
 
     fn log_indexes(&self) -> LogIndexes {

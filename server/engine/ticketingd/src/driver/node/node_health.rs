@@ -1,4 +1,5 @@
-//! Tells operators why a node isn't ready or is paused, and logs trouble with its disk and its peers.
+//! Tells operators why a node isn't ready or is paused, and logs trouble with its disk and its
+//! peers. Nothing here changes the node.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,13 +29,15 @@ const NOT_READY_S: u64 = 5;
 const SLOW_SYNC_NS: u64 = 500 * MS;
 /// How long a disk counts as slow after one slow write.
 const SLOW_FOR_NS: u64 = 10 * SECOND;
+/// The least time between two warnings about a slow disk.
 const SLOW_AGAIN_NS: u64 = 60 * SECOND;
-/// How long a failed read for a follower counts. The follower connects again sooner, which repeats the read.
+/// How long a failed read for a follower counts. The follower connects again sooner, which repeats
+/// the read.
 const UNSENT_FOR_NS: u64 = 5 * SECOND;
 
-/// The state after the log has gone.
+/// The state of a server without a cluster whose log was deleted or moved.
 struct Gone {
-    /// When all its leases have ended.
+    /// When the leases of all its tickets have ended, so that a restart without them is safe.
     restart_at_ns: u64,
     is_logged: bool,
 }
@@ -50,8 +53,10 @@ pub struct NodeHealth {
     /// How long the last slow write took, and until when it counts.
     slow_ns: u64,
     slow_until_ns: u64,
+    /// The earliest time for the next warning about a slow disk.
     log_slow_from_ns: u64,
-    /// Until this time, writes may have waited for space or descriptors, which doesn't make the disk slow.
+    /// Until this time, writes may have waited for space or descriptors, which doesn't make the
+    /// disk slow.
     short_until_ns: u64,
     gone: Option<Gone>,
     log: Logger,
@@ -61,6 +66,7 @@ pub struct NodeHealth {
     /// How many checks in a row have found the node not ready, and the reason that was logged last.
     not_ready_checks: u64,
     logged_reason: String,
+    /// The node ids of the followers that were reported for losing acknowledged entries.
     logged_reverted: BTreeSet<u64>,
 }
 
@@ -73,7 +79,8 @@ fn grants_held_ns(node: &Node, now: u64) -> u64 {
         .saturating_sub(node.cluster_time(now))
 }
 
-/// Return whether grants are paused because of a restore or recovery, and not because of a founding.
+/// Return whether grants are paused because of a restore or recovery, and not because of a
+/// founding.
 pub fn is_restore_pause(node: &Node) -> bool {
     node.replica()
         .table
@@ -100,15 +107,15 @@ impl NodeHealth {
         explain(error) + inode_hint(self.path.as_ref(), error)
     }
 
-    /// A node is ready if it can serve or redirect clients, and if the cluster can rely on it while another
-    /// node is stopped.
+    /// A node is ready if it can serve or redirect clients, and if the cluster can rely on it while
+    /// another node is stopped.
     pub fn not_ready(&self, node: &Node, peers: Option<&Peers>, now: u64) -> Option<String> {
         let raft = node.raft();
         if let Some(gone) = &self.gone {
             Some(self.gone_text(gone.restart_at_ns, now))
         } else if let Some(reason) = &self.replay_shortage {
             Some(reason.clone())
-        } else if let Some(reason) = peers.and_then(|peers| self.strands_majority(peers, now)) {
+        } else if let Some(reason) = peers.and_then(|peers| self.why_no_quorum(peers, now)) {
             Some(reason)
         } else if let Some(reason) = peers.and_then(|peers| too_far(peers, raft)) {
             Some(reason)
@@ -157,7 +164,7 @@ impl NodeHealth {
     }
 
     /// Return why a follower was disconnected, if there is no majority without it.
-    fn strands_majority(&self, peers: &Peers, now: u64) -> Option<String> {
+    fn why_no_quorum(&self, peers: &Peers, now: u64) -> Option<String> {
         let (reason, until_ns) = self.unsent.as_ref()?;
         (now < *until_ns && peers.up().len() < peers.slots() / 2).then(|| reason.clone())
     }
@@ -185,8 +192,9 @@ impl NodeHealth {
                 "the data was created"
             };
             let text = format!(
-                "nothing is granted for {:.0} s, because leases from before {since} may still be running; to wait \
-                 less, stop all nodes and run `ticketingd admin recover` with a shorter --restart-grace",
+                "nothing is granted for {:.0} s, because leases from before {since} may still be \
+                 running; to wait less, stop all nodes and run `ticketingd admin recover` with a \
+                 shorter --restart-grace",
                 left_ns as f64 / 1e9
             );
             self.log.always(
@@ -201,7 +209,9 @@ impl NodeHealth {
     /// Record that the replay of the log waits for a descriptor.
     pub fn replay_waits(&mut self, error: &io::Error, now: u64) {
         let text = format!("the log can't be read: {}", explain(error));
-        if self.replay_shortage.replace(text.clone()).is_none() {
+        let is_new = self.replay_shortage.is_none();
+        self.replay_shortage = Some(text.clone());
+        if is_new {
             let fields = || vec![("resource", Value::text("files"))];
             self.log
                 .limited(now, Level::Warning, "limit_reached", &text, fields);
@@ -225,10 +235,11 @@ impl NodeHealth {
         );
         match restart_at_ns.saturating_sub(now).div_ceil(SECOND) {
             0 => format!("{text}; all leases have ended, so the server can be restarted now"),
-            // The path may now hold an earlier copy of the directory, which no restart grace pauses.
+            // The path may now hold an earlier copy of the directory, which no restart grace
+            // pauses.
             left_s => format!(
-                "{text}; a restart forgets tickets that are still held, so wait {left_s} s until their leases have \
-                 ended, and only then restart"
+                "{text}; a restart forgets tickets that are still held, so wait {left_s} s until \
+                 their leases have ended, and only then restart"
             ),
         }
     }
@@ -240,10 +251,12 @@ impl NodeHealth {
         } else {
             0
         };
-        Some(recent_ns.max(self.due_to_disk(node.raft().saves.waited_ns(now), now)))
-            .filter(|&took_ns| took_ns >= SLOW_SYNC_NS)
+        let pending_ns = self.due_to_disk(node.raft().saves.waited_ns(now), now);
+        let took_ns = recent_ns.max(pending_ns);
+        (took_ns >= SLOW_SYNC_NS).then_some(took_ns)
     }
 
+    /// Return the part of a write's duration that came after the last shortage.
     fn due_to_disk(&self, took_ns: u64, now: u64) -> u64 {
         took_ns.min(now.saturating_sub(self.short_until_ns))
     }
@@ -252,7 +265,8 @@ impl NodeHealth {
     pub fn synced(&mut self, took_ns: u64, now: u64) {
         let took_ns = self.due_to_disk(took_ns, now);
         if took_ns >= SLOW_SYNC_NS {
-            (self.slow_ns, self.slow_until_ns) = (took_ns, now + SLOW_FOR_NS);
+            self.slow_ns = took_ns;
+            self.slow_until_ns = now + SLOW_FOR_NS;
             self.log_slow_disk(
                 took_ns,
                 &format!("took {:.1} s to sync", took_ns as f64 / 1e9),
@@ -264,7 +278,8 @@ impl NodeHealth {
     /// Log that the log can't grow because of an error, or that it can. Return the cause.
     pub fn full(&mut self, node: &Node, shortage: Option<&io::Error>, now: u64) -> String {
         self.short_until_ns = shortage.map_or(now, |_| u64::MAX);
-        let (mut cause, mut level) = (DISK_FULL.to_owned(), Level::Error);
+        let mut cause = DISK_FULL.to_owned();
+        let mut level = Level::Error;
         let text = match shortage {
             Some(error) if is_full(error) => {
                 let hint = inode_hint(self.path.as_ref(), error);
@@ -314,7 +329,8 @@ impl NodeHealth {
     /// Log why the node has not been ready for a while, and again whenever the reason changes.
     fn check_readiness(&mut self, node: &Node, peers: &Peers, now: u64) {
         let Some(reason) = self.not_ready(node, Some(peers), now) else {
-            (self.not_ready_checks, self.logged_reason) = (0, String::new());
+            self.not_ready_checks = 0;
+            self.logged_reason = String::new();
             return;
         };
         self.not_ready_checks += 1;
@@ -330,6 +346,7 @@ impl NodeHealth {
         }
     }
 
+    /// Log each follower, once, that has lost entries which it had acknowledged.
     fn check_reverted(&mut self, node: &Node, now: u64) {
         let reverted = node
             .raft()
@@ -337,12 +354,14 @@ impl NodeHealth {
             .iter()
             .filter(|peer| peer.is_reverted)
             .map(|peer| peer.node_id);
-        for node_id in
-            Vec::from_iter(reverted.filter(|&node_id| self.logged_reverted.insert(node_id)))
-        {
+        for node_id in reverted {
+            let is_new = self.logged_reverted.insert(node_id);
+            if !is_new {
+                continue;
+            }
             let text = format!(
-                "node {node_id:016x} has lost log entries that it had confirmed, so it doesn't count. Stop it; the \
-                 following is about that node, not this one. {START_EMPTY}"
+                "node {node_id:016x} has lost log entries that it had confirmed, so it doesn't \
+                 count. Stop it; the following is about that node, not this one. {START_EMPTY}"
             );
             let slot = node
                 .raft()
@@ -356,11 +375,11 @@ impl NodeHealth {
         }
     }
 
+    /// Log a write that hangs. If the log is gone, wait until the committed entries are applied,
+    /// and then log when a restart is safe.
     fn check_disk(&mut self, node: &Node, now: u64) {
-        let (raft, waited_ns) = (
-            node.raft(),
-            self.due_to_disk(node.raft().saves.waited_ns(now), now),
-        );
+        let raft = node.raft();
+        let waited_ns = self.due_to_disk(node.raft().saves.waited_ns(now), now);
         match &mut self.gone {
             None if waited_ns >= raft.timing.sync_hangs_ns => {
                 let what = format!(

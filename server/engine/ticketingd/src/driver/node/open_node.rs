@@ -54,8 +54,8 @@ pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
 pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
     if directory.has(SETTING_ASIDE_FILE)? {
         return Err(OpenError::Unusable(format!(
-            "data directory {} may lack files, because `set-aside` was interrupted. To finish, run: {} admin set-aside \
-             --data-dir {} --yes",
+            "data directory {} may lack files, because `set-aside` was interrupted. To finish, \
+             run: {} admin set-aside --data-dir {} --yes",
             directory.label(),
             program(),
             for_shell(Path::new(directory.label()))
@@ -67,7 +67,7 @@ pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
     );
     Store::open_checked(
         directory,
-        &mut draw,
+        &mut random_u64,
         Sizes::default(),
         |restored, file| match file.is_some_and(snapshot_file::is_newer)
             || restored.entries.iter().any(is_newer)
@@ -78,6 +78,7 @@ pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
     )
 }
 
+/// Whether an entry needs a version of the lock table that this release doesn't have.
 fn is_newer(entry: &Entry) -> bool {
     match entry.kind {
         // The version comes first, and a newer release may have changed the rest.
@@ -87,7 +88,7 @@ fn is_newer(entry: &Entry) -> bool {
     }
 }
 
-fn draw() -> u64 {
+fn random_u64() -> u64 {
     u64::from_be_bytes(random())
 }
 
@@ -107,7 +108,8 @@ pub fn open_node(
         snapshot_file,
     } = opened;
     let is_new = restored.entries.is_empty() && snapshot_file.is_none();
-    let (cluster, node_id) = (settings.cluster.as_ref(), store.identity.node_id);
+    let cluster = settings.cluster.as_ref();
+    let node_id = store.identity.node_id;
     let node = succession.and_then(|succession| {
         let clients = cluster.map_or(&settings.listen[..1], |cluster| &cluster.clients);
         let mut policy = SnapshotPolicy::default();
@@ -115,7 +117,7 @@ pub fn open_node(
             // No follower will ask for an entry that has been applied.
             policy.cached_bytes = 0;
         }
-        let place = NodeSettings {
+        let node_settings = NodeSettings {
             slot: cluster.map_or(0, |cluster| cluster.slot),
             node_id,
             cluster_id: store.identity.cluster_id.clone(),
@@ -132,17 +134,18 @@ pub fn open_node(
             windows: Default::default(),
             policy,
         };
-        let (limits, secrets) = (settings.limits, settings.access.secrets.clone());
+        let limits = settings.limits;
+        let secrets = settings.access.secrets.clone();
         let surroundings = Surroundings {
             limits,
             secrets,
             log,
-            jitter: Box::new(draw),
-            ids: Box::new(draw),
+            jitter: Box::new(random_u64),
+            ids: Box::new(random_u64),
             wall_ms: Box::new(unix_ms),
         };
         ClusterNode::new(
-            place,
+            node_settings,
             restored,
             snapshot_file.as_deref(),
             surroundings,
@@ -154,7 +157,7 @@ pub fn open_node(
             "the snapshot in data directory {label} can't be used: {problem}"
         ))
     })?;
-    check_place(cluster, &label, node_id, node.raft().configuration())
+    check_membership(cluster, &label, node_id, node.raft().configuration())
         .map_err(OpenError::Unusable)?;
     Ok(OpenedNode {
         store,
@@ -164,7 +167,7 @@ pub fn open_node(
 }
 
 /// Refuse a directory that belongs to another slot, or to a cluster of another size.
-fn check_place(
+fn check_membership(
     cluster: Option<&ClusterSettings>,
     label: &str,
     own: u64,
@@ -181,8 +184,8 @@ fn check_place(
     if !stored.members.is_empty() && stored.slots != slots {
         let advice = match stored.slots {
             1 => format!(
-                "To make it the first node of this cluster, run: {} admin grow --data-dir {} --slots {slots} --slot \
-                 {slot}",
+                "To make it the first node of this cluster, run: {} admin grow --data-dir {} \
+                 --slots {slots} --slot {slot}",
                 program(),
                 for_shell(Path::new(label))
             ),
@@ -194,9 +197,13 @@ fn check_place(
             kind(slots)
         ));
     }
-    match stored.slot_of(own).filter(|&was| cluster.is_some() && was != slot) {
+    match stored
+        .slot_of(own)
+        .filter(|&was| cluster.is_some() && was != slot)
+    {
         Some(was) => Err(format!(
-            "data directory {label} belongs to slot {was}, not to --slot {slot}. Start it with --slot {was}"
+            "data directory {label} belongs to slot {was}, not to --slot {slot}. Start it with \
+             --slot {was}"
         )),
         None => Ok(()),
     }

@@ -1,4 +1,5 @@
-//! Carries out a node's effects. Whatever may block runs on another thread, which reports to the next turn.
+//! Carries out a node's effects. Whatever may block runs on another thread, which reports to the
+//! next turn.
 
 use std::io;
 use std::sync::mpsc::Sender;
@@ -27,15 +28,20 @@ use crate::failure::lacks_descriptors;
 /// How often a read is tried again while there is no descriptor for it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// What another thread reports to the event loop.
 pub enum Event {
     Writer(writer::Event),
     /// `EntriesRead` will follow once there is a descriptor for the log.
     EntriesDelayed(io::Error),
-    /// These have the index that was asked for.
+    /// Entries that the node must apply but doesn't have in memory, from this index on.
     EntriesRead(u64, Result<Vec<Entry>, String>),
+    /// The snapshot at this index was built by replaying the log: its file, and the checksum that
+    /// the node compares with that of its live table.
     SnapshotMade(u64, (Vec<u8>, Checksum)),
+    /// Why the snapshot at this index couldn't be built.
     SnapshotFailed(u64, String),
-    /// The message is the `InstallSnapshot` that the file is for, if any.
+    /// The file of the stored snapshot at this index, or None if a newer one has replaced it. The
+    /// message is the `InstallSnapshot` that the file is for, if any.
     SnapshotRead(u64, Result<Option<Vec<u8>>, SnapshotError>, Option<Message>),
     /// The snapshot that a leader has sent.
     SnapshotDecoded(Message, File, Box<ReadSnapshot>),
@@ -43,12 +49,15 @@ pub enum Event {
 
 /// Hands an event to the event loop, from any thread.
 #[derive(Clone)]
-pub struct Inbox(pub Sender<Event>, pub Arc<Waker>);
+pub struct Inbox {
+    pub sender: Sender<Event>,
+    pub waker: Arc<Waker>,
+}
 
 impl Inbox {
     pub fn put(&self, event: Event) {
-        _ = self.0.send(event);
-        _ = self.1.wake();
+        _ = self.sender.send(event);
+        _ = self.waker.wake();
     }
 }
 
@@ -81,7 +90,8 @@ pub struct RealIo {
 
 impl RealIo {
     pub fn new(writer: Writer, reader: Reader, inbox: Inbox) -> io::Result<Self> {
-        let (reading, replaying) = (Worker::start("read")?, Worker::start("replay")?);
+        let reading = Worker::start("read")?;
+        let replaying = Worker::start("replay")?;
         replaying.run(system::lower_priority_of_thread);
         Ok(RealIo {
             writer,
@@ -115,7 +125,8 @@ impl RealIo {
     }
 
     fn read_on(&self, worker: &Worker, read: impl FnOnce(&Reader) -> Event + Send + 'static) {
-        let (reader, inbox) = (self.reader.clone(), self.inbox.clone());
+        let reader = self.reader.clone();
+        let inbox = self.inbox.clone();
         worker.run(move || inbox.put(read(&reader)));
     }
 }
@@ -154,8 +165,8 @@ impl NodeIo for RealIo {
     }
 
     fn store_snapshot(&mut self, compacted: Compacted) {
-        self.writer
-            .put_snapshot(self.turn.compacted.insert(compacted).clone());
+        self.turn.compacted = Some(compacted.clone());
+        self.writer.put_snapshot(compacted);
     }
 
     fn make_snapshot(&mut self, index: u64) {
@@ -165,7 +176,8 @@ impl NodeIo for RealIo {
                 Ok(made) => return Event::SnapshotMade(index, made),
                 Err(reason) => reason,
             };
-            // The replay builds on the stored file. If that is bad, the node replaces it from memory.
+            // The replay builds on the stored file. If that is bad, the node replaces it from
+            // memory.
             if let Some(previous) = reader.mark().map(|mark| mark.snapshot.index) {
                 inbox.put(Event::SnapshotRead(
                     previous,

@@ -46,7 +46,8 @@ impl Listener {
         Listener::bind_each(flag, addresses, false, TRY_PORT_0)
     }
 
-    /// Like `bind_all`, for addresses that other nodes must know in advance. An error doesn't suggest port 0.
+    /// Like `bind_all`, for addresses that other nodes must know in advance. An error doesn't
+    /// suggest port 0.
     pub fn bind_published(flag: &str, addresses: &[Address]) -> Result<Vec<Listener>, Failure> {
         Listener::bind_each(flag, addresses, false, "")
     }
@@ -153,7 +154,8 @@ impl Listener {
         }
     }
 
-    /// Accept a connection if one is waiting. After an error, the listener isn't ready until `retry` is called.
+    /// Accept a connection if one is waiting. After an error, the listener isn't ready until
+    /// `retry` is called.
     pub fn accept(&mut self) -> io::Result<Option<Accepted>> {
         let accepted = match &self.bound {
             _ if !self.is_ready => return Ok(None),
@@ -198,6 +200,7 @@ mod unix {
     pub struct Listener {
         pub socket: UnixListener,
         pub path: String,
+        /// The device and inode of the socket's file.
         file: Option<(u64, u64)>,
     }
 
@@ -207,7 +210,8 @@ mod unix {
             .map(|found| (found.dev(), found.ino()))
     }
 
-    /// Nobody can connect before `listen`, so the mode is set in time. A umask would affect other threads.
+    /// Nobody can connect before `listen`, so the mode is set in time. A umask would affect other
+    /// threads.
     fn bind_private(path: &str) -> io::Result<UnixListener> {
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.set_nonblocking(true)?;

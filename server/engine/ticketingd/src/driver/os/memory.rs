@@ -10,7 +10,8 @@ mod allocator {
 
     const M_ARENA_MAX: c_int = -8;
 
-    // SAFETY: these are glibc's signatures. Neither function takes a pointer, and both lock the heap.
+    // SAFETY: these are glibc's signatures. Neither function takes a pointer, and both lock the
+    // heap.
     unsafe extern "C" {
         safe fn malloc_trim(kept_bytes: usize) -> c_int;
         safe fn mallopt(option: c_int, value: c_int) -> c_int;
@@ -21,7 +22,8 @@ mod allocator {
         malloc_trim(0);
     }
 
-    /// Make later threads share the heap. Each would reserve 64 MiB, which counts against `ulimit -v`.
+    /// Make later threads share the heap. Each would reserve 64 MiB, which counts against
+    /// `ulimit -v`.
     pub fn use_one_heap() {
         mallopt(M_ARENA_MAX, 1);
     }
@@ -64,8 +66,8 @@ mod kernel {
             .min_by_key(|&(bytes, _)| bytes)
     }
 
-    /// Return the lowest limit of these control groups and their parents. In a container, `root` may
-    /// itself be the process's group.
+    /// Return the lowest limit of these control groups and their parents. In a container, `root`
+    /// may itself be the process's group.
     fn limit_of_groups(groups: &str, root: &Path) -> Option<u64> {
         let limits = groups.lines().filter_map(|line| {
             let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
@@ -88,7 +90,8 @@ mod kernel {
         limits.min().filter(|&bytes| bytes < UNLIMITED_BYTES)
     }
 
-    /// Return the kernel's memory for a socket's unread and unsent bytes, which counts against a container.
+    /// Return the kernel's memory for a socket's unread and unsent bytes, which counts against a
+    /// container.
     #[allow(unsafe_code)]
     pub fn queued_bytes(socket: &socket2::Socket) -> usize {
         const SOL_SOCKET: c_int = 1;

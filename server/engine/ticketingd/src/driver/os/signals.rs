@@ -29,8 +29,8 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Catch the signals to stop, and call `start`. If it hangs although the server is told to stop, end the process,
-    /// because the look-up of an address to listen on can't be cancelled.
+    /// Catch the signals to stop, and call `start`. If it hangs although the server is told to
+    /// stop, end the process, because the look-up of an address to listen on can't be cancelled.
     pub fn catch_during<T>(start: impl FnOnce() -> T) -> io::Result<(Signals, T)> {
         let signals = Signals::default();
         for signal in [SIGTERM, SIGINT] {
@@ -38,7 +38,8 @@ impl Signals {
             signal_hook::flag::register_conditional_default(signal, signals.stop.clone())?;
             signal_hook::flag::register(signal, signals.stop.clone())?;
         }
-        let ((is_starting, started), stop) = (channel::<()>(), signals.stop.clone());
+        let (is_starting, started) = channel::<()>();
+        let stop = signals.stop.clone();
         let watchdog = threads::start("start", move || {
             while !stop.load(SeqCst) && started.recv_timeout(POLL_INTERVAL) == Err(Timeout) {}
             if started.recv_timeout(START_AFTER_SIGNAL) == Err(Timeout) {

@@ -104,8 +104,9 @@ pub struct Socket {
     /// Whether all input has been read.
     pub has_ended: bool,
     /// Whether nothing more can be sent.
-    is_mute: bool,
-    awaits_room: bool,
+    is_write_closed: bool,
+    /// Whether the socket is registered for an event when it becomes writable.
+    awaits_writable: bool,
     /// Whether the connection is waiting for its turn to be read.
     pub is_queued: bool,
 }
@@ -129,14 +130,15 @@ impl Socket {
             tls: None,
             has_plaintext: false,
             has_ended: false,
-            is_mute: false,
-            awaits_room: false,
+            is_write_closed: false,
+            awaits_writable: false,
             is_queued: false,
         }
     }
 
-    /// Wrap a stream that this server has connected. With TLS, the other side needs a certificate for
-    /// this host name or IP address. Call `write` whenever `wants_write`, but with no data while `is_securing`.
+    /// Wrap a stream that this server has connected. With TLS, the other side needs a certificate
+    /// for this host name or IP address. Call `write` whenever `wants_write`, but with no data
+    /// while `is_in_tls_handshake`.
     pub fn dialed(
         stream: Box<dyn Stream>,
         tls: Option<(Arc<ClientConfig>, &str)>,
@@ -176,7 +178,7 @@ impl Socket {
 
     /// Give a registered socket another token. Input that is already waiting causes a new event.
     pub fn reregister(&mut self, registry: &Registry, token: Token) {
-        self.awaits_room = false;
+        self.awaits_writable = false;
         if registry
             .reregister(&mut self.wire.stream, token, Interest::READABLE)
             .is_err()
@@ -186,8 +188,9 @@ impl Socket {
     }
 
     /// Ask for an event when the socket has room again, or stop asking.
-    pub fn await_room(&mut self, registry: &Registry, token: Token, wanted: bool) {
-        if std::mem::replace(&mut self.awaits_room, wanted) != wanted {
+    pub fn await_writable(&mut self, registry: &Registry, token: Token, wanted: bool) {
+        if self.awaits_writable != wanted {
+            self.awaits_writable = wanted;
             let interest = if wanted {
                 Interest::READABLE | Interest::WRITABLE
             } else {
@@ -205,14 +208,16 @@ impl Socket {
     /// Give up sending. The requests that have already arrived can still be read.
     fn fail(&mut self) {
         _ = self.wire.stream.options().shutdown(Shutdown::Both);
-        (self.is_mute, self.wire.is_readable, self.wire.is_hung_up) = (true, true, true);
+        self.is_write_closed = true;
+        self.wire.is_readable = true;
+        self.wire.is_hung_up = true;
     }
 
     /// Take note of an event, and return whether it is worth trying to write.
     pub fn on_event(&mut self, event: &Event) -> bool {
         self.wire.is_hung_up |= event.is_read_closed() || event.is_error();
         self.wire.is_readable |= event.is_readable() || self.wire.is_hung_up;
-        self.awaits_room
+        self.awaits_writable
     }
 
     pub fn may_have_input(&self) -> bool {
@@ -224,7 +229,8 @@ impl Socket {
         self.may_have_input() || self.has_unread_byte()
     }
 
-    /// Whether any byte has arrived. A health probe connects and leaves without one, which is no failure.
+    /// Whether any byte has arrived. A health probe connects and leaves without one, which is no
+    /// failure.
     pub fn has_spoken(&self) -> bool {
         self.wire.has_read || self.has_unread_byte()
     }
@@ -234,10 +240,10 @@ impl Socket {
             .stream
             .options()
             .peek(&mut [MaybeUninit::uninit()])
-            .is_ok_and(|it| it > 0)
+            .is_ok_and(|bytes| bytes > 0)
     }
 
-    pub fn is_securing(&self) -> bool {
+    pub fn is_in_tls_handshake(&self) -> bool {
         self.opening.is_some() || self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
     }
 
@@ -261,7 +267,8 @@ impl Socket {
         !self.wire.is_hung_up && self.is_unsigned()
     }
 
-    /// Return the memory that TLS and the kernel may use for this connection's unsent and unread bytes.
+    /// Return the memory that TLS and the kernel may use for this connection's unsent and unread
+    /// bytes.
     pub fn buffered_bytes(&self) -> usize {
         super::memory::queued_bytes(&self.wire.stream.options())
             + usize::from(self.wants_write()) * TLS_OUTPUT_BYTES
@@ -269,7 +276,7 @@ impl Socket {
 
     /// Send nothing more, and have the kernel discard the unsent bytes when the socket is closed.
     pub fn abandon(&mut self) {
-        self.is_mute = true;
+        self.is_write_closed = true;
         _ = self
             .wire
             .stream
@@ -282,11 +289,11 @@ impl Socket {
         self.tls.as_ref().is_some_and(|tls| tls.wants_write())
     }
 
-    /// Read into `buffer`, and return the number of bytes, which may be 0. Only TLS causes errors, and
-    /// the caller must then end the connection. Any other failure sets `has_ended`.
+    /// Read into `buffer`, and return the number of bytes, which may be 0. Only TLS causes errors,
+    /// and the caller must then end the connection. Any other failure sets `has_ended`.
     pub fn read(&mut self, buffer: &mut [u8]) -> Result<usize, rustls::Error> {
-        // A peer that has hung up can't finish its handshake. Later steps are still read, because an
-        // alert says why the peer left.
+        // A peer that has hung up can't finish its handshake. Later steps are still read, because
+        // an alert says why the peer left.
         if self.wire.is_hung_up && self.is_unsigned() {
             self.has_ended = true;
             return Ok(0);
@@ -297,7 +304,8 @@ impl Socket {
                 .map_or_else(|error| !is_transient(error), |&bytes| bytes == 0);
             result.unwrap_or(0)
         };
-        let (mut filled, mut reads) = (0, 0);
+        let mut filled = 0;
+        let mut reads = 0;
         // The acceptor may have read past the ClientHello.
         let mut has_records = self.opening.is_some();
         while let Some(opening) = &mut self.opening {
@@ -307,7 +315,10 @@ impl Socket {
             }
             match opening.accept() {
                 Ok(None) => {}
-                Ok(Some(tls)) => (self.opening, self.tls) = (None, Some(Box::new(tls.into()))),
+                Ok(Some(tls)) => {
+                    self.opening = None;
+                    self.tls = Some(Box::new(tls.into()));
+                }
                 Err((error, mut alert)) => {
                     _ = alert.write_all(&mut self.wire.stream);
                     self.end_writing();
@@ -319,14 +330,15 @@ impl Socket {
             return Ok(input(self.wire.read(buffer)));
         };
         while filled < buffer.len() {
-            if let Some(Err(error)) =
-                std::mem::take(&mut has_records).then(|| tls.process_new_packets())
-            {
-                // Send the alert that tells the peer what went wrong.
-                _ = tls.write_tls(&mut self.wire.stream);
-                self.tls = None;
-                self.end_writing();
-                return Err(error);
+            if has_records {
+                has_records = false;
+                if let Err(error) = tls.process_new_packets() {
+                    // Send the alert that tells the peer what went wrong.
+                    _ = tls.write_tls(&mut self.wire.stream);
+                    self.tls = None;
+                    self.end_writing();
+                    return Err(error);
+                }
             }
             let bytes = input(tls.reader().read(&mut buffer[filled..]));
             filled += bytes;
@@ -343,11 +355,11 @@ impl Socket {
         Ok(filled)
     }
 
-    /// Send as much as possible. Return how much of `data` was taken, and whether the socket is full.
-    /// If the connection has failed, the data is discarded.
+    /// Send as much as possible. Return how much of `data` was taken, and whether the socket is
+    /// full. If the connection has failed, the data is discarded.
     pub fn write(&mut self, data: &[u8]) -> (usize, bool) {
         let mut taken = 0;
-        while !self.is_mute {
+        while !self.is_write_closed {
             let result = match &mut self.tls {
                 Some(tls) if tls.wants_write() => tls.write_tls(&mut self.wire.stream).map(|_| 0),
                 _ if taken == data.len() => return (taken, false),
@@ -356,7 +368,8 @@ impl Socket {
                     Ok(0) => Err(ErrorKind::WriteZero.into()),
                     result => result,
                 },
-                // The caller keeps the greeting, and tries again with the answer to the ClientHello.
+                // The caller keeps the greeting, and tries again with the answer to the
+                // ClientHello.
                 None if self.opening.is_some() => return (0, false),
                 None => self.wire.stream.write(&data[taken..]),
             };
@@ -379,8 +392,10 @@ impl Socket {
             tls.send_close_notify();
             _ = tls.write_tls(&mut self.wire.stream);
         }
-        (self.opening, self.has_plaintext) = (None, false);
-        if !std::mem::replace(&mut self.is_mute, true) {
+        self.opening = None;
+        self.has_plaintext = false;
+        if !self.is_write_closed {
+            self.is_write_closed = true;
             _ = self.wire.stream.options().shutdown(Shutdown::Write);
         }
     }

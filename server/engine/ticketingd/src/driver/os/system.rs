@@ -29,8 +29,9 @@ pub fn lower_priority_of_thread() {
     let _ = rustix::process::nice(10);
 }
 
-/// Keep a static program from loading the name services in `/etc/nsswitch.conf`, such as `myhostname`. They are made
-/// for the machine's own version of glibc, and can crash a program that contains another.
+/// Keep a static program from loading the name services in `/etc/nsswitch.conf`, such as
+/// `myhostname`. They are made for the machine's own version of glibc, and can crash a program that
+/// contains another.
 pub fn use_built_in_resolver() {
     #[cfg(all(target_env = "gnu", target_os = "linux", target_feature = "crt-static"))]
     #[allow(unsafe_code)]
@@ -81,7 +82,11 @@ mod platform {
         time.tv_sec as u64 * SECOND + time.tv_nsec as u64
     }
 
-    /// Return the time on a monotonic clock that keeps running while the machine is suspended.
+    /// Return the time on the monotonic clock that measures all leases, including the leader lease.
+    ///
+    /// It must keep running while the machine is suspended, or a leader that wakes up would trust a
+    /// lease that has ended. On Linux, `CLOCK_BOOTTIME` does. Elsewhere, this depends on the
+    /// system's `CLOCK_MONOTONIC`.
     pub fn clock_ns() -> u64 {
         #[cfg(target_os = "linux")]
         return read(ClockId::Boottime);
@@ -114,11 +119,13 @@ mod platform {
                 );
             }
         }
-        let (allowed, connections) = (file_limit(), limits.connections);
+        let allowed = file_limit();
+        let connections = limits.connections;
         (allowed < least).then(|| {
             format!(
-                "--max-connections {connections} needs at least {least} open files (better {needed}), but the \
-                 system allows only {allowed}: raise LimitNOFILE (ulimit -n) or lower --max-connections"
+                "--max-connections {connections} needs at least {least} open files (better \
+                 {needed}), but the system allows only {allowed}: raise LimitNOFILE (ulimit -n) \
+                 or lower --max-connections"
             )
         })
     }
@@ -132,8 +139,8 @@ mod platform {
             .and_then(|pages| pages.parse::<usize>().ok());
         // Since Linux 6.2, the size of this directory is the number of its entries.
         let open = match Path::new("/proc/self/fd") {
-            folder if folder.metadata().is_ok_and(|it| it.len() > 0) => {
-                folder.metadata().map(|it| it.len() as usize)
+            folder if folder.metadata().is_ok_and(|status| status.len() > 0) => {
+                folder.metadata().map(|status| status.len() as usize)
             }
             folder => folder.read_dir().map(Iterator::count),
         };
@@ -165,12 +172,11 @@ mod platform {
             .collect()
     }
 
-    /// Whether standard error is systemd's journal. The variable alone may be inherited by a redirected process.
+    /// Whether standard error is systemd's journal. The variable alone may be inherited by a
+    /// redirected process.
     pub fn logs_to_journal() -> bool {
-        let (named, own) = (
-            std::env::var("JOURNAL_STREAM"),
-            rustix::fs::fstat(std::io::stderr()),
-        );
+        let named = std::env::var("JOURNAL_STREAM");
+        let own = rustix::fs::fstat(std::io::stderr());
         named.is_ok_and(|named| {
             own.is_ok_and(|own| named == format!("{}:{}", own.st_dev, own.st_ino))
         })

@@ -1,7 +1,8 @@
-//! Starts threads for what may block. Every server has two: one writes the log lines, and one reads the
-//! files that have changed.
+//! Starts threads for what may block. Every server has two: one writes the log lines, and one reads
+//! the files that have changed.
 //!
-//! All threads are started with the server and last as long, so a limit on processes can't stop a running one.
+//! All threads are started with the server and last as long, so a limit on processes can't stop a
+//! running one.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -64,7 +65,8 @@ impl Worker {
         waker: &Arc<Waker>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Task<T> {
-        let ((done, result), waker) = (sync_channel(1), waker.clone());
+        let (done, result) = sync_channel(1);
+        let waker = waker.clone();
         self.run(move || {
             _ = done.send(work());
             _ = waker.wake();
@@ -82,7 +84,8 @@ impl<T> Task<T> {
     }
 }
 
-/// Start the thread that writes to standard error. Return a function that queues a line or drops it.
+/// Start the thread that writes to standard error. Return a function that queues a line or drops
+/// it.
 pub fn start_log() -> io::Result<impl Fn(String)> {
     let (lines, queued) = sync_channel::<Line>(QUEUED_LINES_MAX);
     let dropped = Arc::new(AtomicU64::new(0));
@@ -118,15 +121,16 @@ fn with_priority(level: Level, text: String) -> String {
     }
 }
 
-/// Write the queued lines and then the error `text` to standard error, before the process exits. If nobody reads
-/// them, give up after a moment.
+/// Write the queued lines and then the error `text` to standard error, before the process exits. If
+/// nobody reads them, give up after a moment.
 pub fn end_log(text: String) {
     let text = with_priority(Level::Error, text);
     let Some(lines) = LOG.get() else {
         _ = io::stderr().write_all(text.as_bytes());
         return;
     };
-    let (until, (done, is_done)) = (Instant::now() + FLUSH_TIMEOUT, channel());
+    let until = Instant::now() + FLUSH_TIMEOUT;
+    let (done, is_done) = channel();
     while lines.try_send((text.clone(), Some(done.clone()))).is_err() && Instant::now() < until {
         std::thread::sleep(FLUSH_TIMEOUT / 100);
     }

@@ -1,4 +1,5 @@
-//! Reloads the secret, token, access and TLS files when they change, and keeps reporting those that fail.
+//! Reloads the secret, token, access and TLS files when they change, and keeps reporting those that
+//! fail.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +12,7 @@ use ticketing_node::SECOND;
 
 use crate::driver::os::{system, threads};
 use crate::settings::access::{Access, Contents};
-use crate::settings::doors::Door;
+use crate::settings::doors::Privilege;
 use crate::settings::error::Checked;
 use crate::settings::tls::certificate::Role;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
@@ -22,13 +23,14 @@ pub const TLS: &str = "tls";
 pub const ADMIN_TLS: &str = "admin-tls";
 pub const PEER_TLS: &str = "peer-tls";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a file that can't be loaded is reported again.
 const REPEAT_NS: u64 = 60 * SECOND;
 
 pub enum Update {
     Access(Access),
     /// One file is broken, but the other has taken access away.
     Narrowed(Vec<Secret>),
-    Privileged(Door, Vec<Secret>),
+    Privileged(Privilege, Vec<Secret>),
     /// The name is `TLS`, `ADMIN_TLS` or `PEER_TLS`.
     Tls(&'static str, Tls),
     /// Why a file can't be loaded, or None if it can be loaded again.
@@ -59,11 +61,13 @@ impl<T: PartialEq> Watched<T> {
         Watched { used, seen: None }
     }
 
-    /// Return the contents if they should be used. A change counts only when it has been seen twice,
-    /// because a file that is still being written may end with half a line, which is a valid secret.
+    /// Return the contents if they should be used. A change counts only when it has been seen
+    /// twice, because a file that is still being written may end with half a line, which is a valid
+    /// secret.
     fn look(&mut self, found: T, is_asked: bool) -> Option<&T> {
         if is_asked || (self.seen.as_ref() == Some(&found) && found != self.used) {
-            (self.used, self.seen) = (found, None);
+            self.used = found;
+            self.seen = None;
             return Some(&self.used);
         }
         self.seen = Some(found);
@@ -71,9 +75,9 @@ impl<T: PartialEq> Watched<T> {
     }
 }
 
-/// The file with the secrets of a door.
-struct DoorFile {
-    door: Door,
+/// The file with the secrets that give a privilege.
+struct PrivilegedFile {
+    privilege: Privilege,
     path: PathBuf,
     watched: Watched<Checked<Vec<Secret>>>,
 }
@@ -91,9 +95,10 @@ pub struct Watcher {
     /// The settings at the start, which stand in for a file that can't be read again.
     first: Access,
     in_use: Access,
+    /// For each of `ACCESS_FILES`, whether it is a regular file, and so can be read again.
     is_file: [bool; 2],
     contents: Watched<Contents>,
-    doors: Vec<DoorFile>,
+    privileged_files: Vec<PrivilegedFile>,
     tls: Vec<PortFiles>,
     /// For each file that can't be loaded, the reason and when to report it next.
     failing: BTreeMap<&'static str, (String, u64)>,
@@ -103,14 +108,16 @@ impl Watcher {
     /// Watch these files, given with the contents that are in use.
     pub fn new(
         access: Access,
-        doors: Vec<(Door, PathBuf)>,
+        privileged_files: Vec<(Privilege, PathBuf)>,
         tls: Vec<(&'static str, TlsFiles, Pems)>,
     ) -> Self {
         // A pipe, such as the shell's `<(command)`, can be read only once.
         let is_file = [&access.secret_file, &access.access_file]
-            .map(|it| it.as_ref().is_some_and(|it| it.is_file()));
-        let doors = doors.into_iter().filter(|(_, path)| path.is_file());
-        let watched = |door| Watched::new(Ok(access.privileged[door as usize].clone()));
+            .map(|file| file.as_ref().is_some_and(|path| path.is_file()));
+        let privileged_files = privileged_files
+            .into_iter()
+            .filter(|(_, path)| path.is_file());
+        let watched = |privilege| Watched::new(Ok(access.privileged[privilege as usize].clone()));
         let tls = tls
             .into_iter()
             .filter(|(_, files, _)| files.paths().all(|path| path.is_file()));
@@ -135,11 +142,11 @@ impl Watcher {
                 .for_each(|secret| secret.prefix = Some(Vec::new()));
         }
         Watcher {
-            doors: doors
-                .map(|(door, path)| DoorFile {
-                    door,
+            privileged_files: privileged_files
+                .map(|(privilege, path)| PrivilegedFile {
+                    privilege,
                     path,
-                    watched: watched(door),
+                    watched: watched(privilege),
                 })
                 .collect(),
             first: access.clone(),
@@ -151,13 +158,14 @@ impl Watcher {
         }
     }
 
-    /// Start the thread that watches the files. A message to the returned sender reloads them at once.
-    /// `wake` is called after each update.
+    /// Start the thread that watches the files. A message to the returned sender reloads them at
+    /// once. `wake` is called after each update.
     pub fn start(
         mut self,
         wake: impl Fn() + Send + 'static,
     ) -> io::Result<(Sender<()>, Receiver<Update>)> {
-        let ((ask, asked), (updates, updated)) = (channel(), channel());
+        let (ask, asked) = channel();
+        let (updates, updated) = channel();
         threads::start("watch", move || loop {
             let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -178,13 +186,18 @@ impl Watcher {
             .zip(self.is_file)
             .filter_map(|(file, is_file)| is_file.then_some(file));
         access
-            .chain(self.doors.iter().map(|file| file.door.setting()))
+            .chain(
+                self.privileged_files
+                    .iter()
+                    .map(|file| file.privilege.setting()),
+            )
             .chain(self.tls.iter().map(|tls| tls.name))
     }
 
     /// Read the files, and return what the server has to do.
     pub fn poll(&mut self, is_asked: bool, now: u64) -> Vec<Update> {
-        let (mut updates, mut outcomes) = (Vec::new(), Vec::new());
+        let mut updates = Vec::new();
+        let mut outcomes = Vec::new();
         let found = self.first.read_again(self.is_file);
         if let Some(found) = self
             .contents
@@ -199,9 +212,9 @@ impl Watcher {
             }
             outcomes.extend(ACCESS_FILES.into_iter().zip(problems));
         }
-        outcomes.extend(
-            (0..self.doors.len()).filter_map(|at| self.poll_door(at, is_asked, &mut updates)),
-        );
+        for at in 0..self.privileged_files.len() {
+            outcomes.extend(self.poll_privileged(at, is_asked, &mut updates));
+        }
         for PortFiles {
             name,
             files,
@@ -219,13 +232,13 @@ impl Watcher {
                     .as_ref()
                     .map_err(Clone::clone)
                     .and_then(|pems| files.reload(pems, unfit));
-                outcomes.push((
-                    name,
-                    loaded
-                        .map(|tls| updates.push(Update::Tls(name, tls)))
-                        .err()
-                        .map(|why| why.to_string()),
-                ));
+                match loaded {
+                    Ok(tls) => {
+                        updates.push(Update::Tls(name, tls));
+                        outcomes.push((name, None));
+                    }
+                    Err(why) => outcomes.push((name, Some(why.to_string()))),
+                }
             }
         }
         // The metric changes first, so that it is right for whoever has seen the log line.
@@ -235,42 +248,45 @@ impl Watcher {
         reports
     }
 
-    /// Read a door's secrets. If they were loaded or refused, return the file's name and its problem.
+    /// Read a privilege's secrets. If they were loaded or refused, return the file's name and its
+    /// problem.
     ///
-    /// This file and the clients' files are refused while they share a restricted secret. A change on
-    /// either side may end that, so the other side is then tried again.
-    fn poll_door(
+    /// This file and the clients' files are refused while they share a restricted secret. A change
+    /// on either side may end that, so the other side is then tried again.
+    fn poll_privileged(
         &mut self,
         at: usize,
         is_asked: bool,
         updates: &mut Vec<Update>,
     ) -> Option<(&'static str, Option<String>)> {
-        let DoorFile {
-            door,
+        let PrivilegedFile {
+            privilege,
             ref path,
             ref mut watched,
-        } = self.doors[at];
-        let (access, known) = (&self.in_use, &self.in_use.privileged[door as usize]);
-        let found = door.read(path).and_then(|found| {
+        } = self.privileged_files[at];
+        let access = &self.in_use;
+        let known = &self.in_use.privileged[privilege as usize];
+        let found = privilege.read(path).and_then(|found| {
             let added = found
                 .iter()
                 .filter(|new| known.iter().all(|old| old.value != new.value));
             Ok(access
-                .check_apart(door, &Vec::from_iter(added.cloned()))
+                .check_apart(privilege, &Vec::from_iter(added.cloned()))
                 .map(|()| found)?)
         });
         let problem = match watched.look(found, is_asked)? {
             Ok(found) => {
-                self.in_use.privileged[door as usize].clone_from(found);
-                updates.push(Update::Privileged(door, found.clone()));
+                self.in_use.privileged[privilege as usize].clone_from(found);
+                updates.push(Update::Privileged(privilege, found.clone()));
                 if self.failing.contains_key(ACCESS_FILES[1]) {
+                    // No real contents equal this, so the access file counts as changed.
                     self.contents.used.1 = Err(String::new().into());
                 }
                 None
             }
             Err(why) => Some(format!("{}: {why}", path.display())),
         };
-        Some((door.setting(), problem))
+        Some((privilege.setting(), problem))
     }
 
     /// Record how loading these files went, and return the reports that are due.
@@ -333,7 +349,8 @@ mod tests {
             rules,
             privileged,
         };
-        let (mut watcher, mut reports) = (Watcher::new(access, Vec::new(), Vec::new()), Vec::new());
+        let mut watcher = Watcher::new(access, Vec::new(), Vec::new());
+        let mut reports = Vec::new();
         for second in (0..300).step_by(2) {
             if second == 130 {
                 std::fs::write(&path, "a-secret").unwrap();

@@ -9,7 +9,7 @@ use crate::driver::core::Core;
 use crate::driver::http::admin::Admin;
 use crate::driver::http::web::Web;
 use crate::driver::os::system;
-use crate::settings::doors::Door;
+use crate::settings::doors::Privilege;
 use crate::settings::secrets;
 
 pub struct Reloader<'a, C> {
@@ -38,20 +38,20 @@ impl<C: Core> Reloader<'_, C> {
             Update::Narrowed(secrets) => {
                 self.use_secrets(secrets, Level::Warning, "reloaded_in_part", now)
             }
-            Update::Privileged(door, secrets) => {
-                match door {
-                    Door::Admin => {
+            Update::Privileged(privilege, secrets) => {
+                match privilege {
+                    Privilege::Admin => {
                         let of_port = self.admin.iter_mut().map(|admin| &mut admin.guard);
                         of_port
                             .chain(&mut self.web.guards.console)
                             .for_each(|guard| guard.replace(&secrets));
                     }
-                    Door::Status => {
+                    Privilege::Status => {
                         if let Some(guard) = &mut self.web.guards.pages {
                             guard.replace(&secrets);
                         }
                     }
-                    Door::Peers => {
+                    Privilege::Peers => {
                         if let Some(node) = self.core.node() {
                             node.use_peer_secrets(&secrets, now);
                         }
@@ -61,11 +61,11 @@ impl<C: Core> Reloader<'_, C> {
                     self.log
                         .always(Level::Warning, "settings", &warning, Vec::new());
                 }
-                let mut fields = what(files::subject(door.setting()));
-                fields.extend(
-                    (door != Door::Status)
-                        .then(|| ("names", Value::list(secrets.iter().map(|it| &it.name)))),
-                );
+                let mut fields = what(files::subject(privilege.setting()));
+                if privilege != Privilege::Status {
+                    let names = secrets.iter().map(|secret| &secret.name);
+                    fields.push(("names", Value::list(names)));
+                }
                 self.log.always(Level::Info, "reloaded", "", fields);
             }
             Update::Tls(file, tls) => {

@@ -37,7 +37,7 @@ impl Key {
         match Vec::from_iter(ids.iter().map(String::as_str))[..] {
             ["1.2.840.113549.1.1.1", ..] => {
                 let modulus = sequence(&certificate.key)
-                    .and_then(|it| Some(it.first()?.value()))
+                    .and_then(|fields| Some(fields.first()?.value()))
                     .unwrap_or_default();
                 Key::Rsa {
                     bits: 8 * modulus.iter().skip_while(|&&byte| byte == 0).count(),
@@ -87,7 +87,10 @@ impl Key {
 
     /// Return the end of a sentence that says that a certificate's key can't be used.
     pub fn problem(&self) -> String {
-        format!("has {self}, which ticketingd doesn't support; use P-256, P-384, Ed25519, or RSA with 2048, 3072 or 4096 bits")
+        format!(
+            "has {self}, which ticketingd doesn't support; use P-256, P-384, Ed25519, or RSA \
+             with 2048, 3072 or 4096 bits"
+        )
     }
 }
 
@@ -105,7 +108,7 @@ impl fmt::Display for Key {
 /// Return the name of a certificate's signature algorithm, and whether it is known to be strong.
 fn signature_kind(certificate: &Certificate) -> (String, bool) {
     let id = elements(&certificate.signature_algorithm)
-        .and_then(|it| it.first().copied())
+        .and_then(|fields| fields.first().copied())
         .map(oid)
         .unwrap_or_default();
     let (name, is_strong) = match id.as_str() {
@@ -138,15 +141,18 @@ pub fn obstacle(
     }
     let is_supported = algorithms
         .iter()
-        .any(|it| *it.signature_alg_id() == certificate.signature_algorithm);
-    let (name, (kind, _)) = (certificate.name(), signature_kind(certificate));
+        .any(|algorithm| *algorithm.signature_alg_id() == certificate.signature_algorithm);
+    let name = certificate.name();
+    let (kind, _) = signature_kind(certificate);
     (!is_supported).then(|| match kind.as_str() {
         PSS => format!(
-            "the certificate {name} is signed by {PSS}, which ticketingd supports only with a salt as long as the \
-             hash, and SHA-256, SHA-384 or SHA-512; sign it with openssl's -sigopt rsa_pss_saltlen:digest"
+            "the certificate {name} is signed by {PSS}, which ticketingd supports only with a \
+             salt as long as the hash, and SHA-256, SHA-384 or SHA-512; sign it with openssl's \
+             -sigopt rsa_pss_saltlen:digest"
         ),
         _ => format!(
-            "the certificate {name} is signed by {kind}, which ticketingd doesn't support; use SHA-256 or SHA-384"
+            "the certificate {name} is signed by {kind}, which ticketingd doesn't support; use \
+             SHA-256 or SHA-384"
         ),
     })
 }
@@ -167,7 +173,7 @@ pub fn check_link(
     }
     let mut fitting = algorithms
         .iter()
-        .filter(|it| *it.signature_alg_id() == certificate.signature_algorithm);
+        .filter(|algorithm| *algorithm.signature_alg_id() == certificate.signature_algorithm);
     let signed = certificate.signed().unwrap_or_default();
     match fitting.any(|&algorithm| has_signed(issuer, algorithm, signed, &certificate.signature)) {
         true => Ok(()),
@@ -213,8 +219,8 @@ pub fn load_key(
     }
 }
 
-/// Return an elliptic curve key together with the certificate's public key (RFC 5915). Java leaves the
-/// public key out, but ring needs it, and checks that it fits.
+/// Return an elliptic curve key together with the certificate's public key (RFC 5915). Java leaves
+/// the public key out, but ring needs it, and checks that it fits.
 fn with_public_key(
     key: &PrivateKeyDer,
     certificate: &Certificate,

@@ -114,7 +114,8 @@ fn attributes(name: &[u8]) -> impl Iterator<Item = (usize, AnyRef<'_>, AnyRef<'_
         })
 }
 
-/// A certificate. A field of bytes holds the content of its DER element, without the tag and length.
+/// A certificate. A field of bytes holds the content of its DER element, without the tag and
+/// length.
 #[derive(Debug)]
 pub struct Certificate {
     pub der: CertificateDer<'static>,
@@ -176,8 +177,8 @@ impl Certificate {
         })
     }
 
-    /// Parse a certificate that OpenSSL's trust settings may follow: the accepted purposes, and then
-    /// the rejected ones.
+    /// Parse a certificate that OpenSSL's trust settings may follow: the accepted purposes, and
+    /// then the rejected ones.
     pub fn parse_trusted(der: &[u8]) -> Option<Self> {
         let (_, rest) = AnyRef::from_der_partial(der).ok()?;
         let settings = if rest.is_empty() {
@@ -190,12 +191,14 @@ impl Certificate {
                 Some(
                     elements(list)?
                         .into_iter()
-                        .any(|it| [wanted, ANY_PURPOSE].contains(&&*oid(it))),
+                        .any(|purpose| [wanted, ANY_PURPOSE].contains(&&*oid(purpose))),
                 )
             };
             Some(
                 match (
-                    settings.iter().find(|it| it.tag() == Tag::Sequence),
+                    settings
+                        .iter()
+                        .find(|setting| setting.tag() == Tag::Sequence),
                     tagged(&settings, 0),
                 ) {
                     (_, Some(rejected)) if has(rejected)? => Some(false),
@@ -237,7 +240,8 @@ impl Certificate {
         Some(elements(self.extension(id)?).unwrap_or_default())
     }
 
-    /// Return whether an extension has one of these bits in its first byte, if the extension is present.
+    /// Return whether an extension has one of these bits in its first byte, if the extension is
+    /// present.
     pub fn has_bit(&self, id: &str, bits: u8) -> Option<bool> {
         Some(
             self.extension(id)?
@@ -310,16 +314,16 @@ pub fn sequence(der: &[u8]) -> Option<Vec<AnyRef<'_>>> {
     elements(
         AnyRef::from_der(der)
             .ok()
-            .filter(|it| it.tag() == Tag::Sequence)?
+            .filter(|element| element.tag() == Tag::Sequence)?
             .value(),
     )
 }
 
 /// Return the content of the first element with this context-specific tag.
 pub fn tagged<'a>(elements: &[AnyRef<'a>], number: u32) -> Option<&'a [u8]> {
-    let found = elements
-        .iter()
-        .find(|it| it.tag().is_context_specific() && it.tag().number() == TagNumber(number));
+    let found = elements.iter().find(|element| {
+        element.tag().is_context_specific() && element.tag().number() == TagNumber(number)
+    });
     found.map(|element| element.value())
 }
 
@@ -336,7 +340,7 @@ fn extension(element: AnyRef) -> Option<Extension> {
     };
     Some(Extension {
         id: oid(id),
-        is_critical: flag.iter().any(|it| it.value() != [0]),
+        is_critical: flag.iter().any(|flag| flag.value() != [0]),
         value: value.value().into(),
     })
 }

@@ -1,6 +1,6 @@
-//! Decides which client certificates to admit. webpki finds and verifies the path to a certificate of
-//! the CA file, but trusts that certificate blindly. The rest follows OpenSSL, which the reference uses.
-//! A node that dials another applies the same rules to that node's certificate.
+//! Decides which client certificates to admit. webpki finds and verifies the path to a certificate
+//! of the CA file, but trusts that certificate blindly. The rest follows OpenSSL, which the
+//! reference uses. A node that dials another applies the same rules to that node's certificate.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -47,7 +47,8 @@ pub(super) fn refusal(why: String) -> Error {
 pub struct Clients {
     /// The certificates of the CA file. `issuers` has the same order.
     trusted: Vec<Certificate>,
-    /// For each certificate, the positions of those that it names as its issuer, or why their signature is no good.
+    /// For each certificate, the positions of those that it names as its issuer, or why their
+    /// signature is no good.
     issuers: Vec<Vec<Result<usize, String>>>,
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -80,7 +81,7 @@ impl Clients {
             let named = trusted
                 .iter()
                 .enumerate()
-                .filter(|(_, it)| !is_root(ca, role) && ca.names_as_issuer(it));
+                .filter(|(_, issuer)| !is_root(ca, role) && ca.names_as_issuer(issuer));
             named
                 .map(|(at, issuer)| algorithms::check_link(algorithms.all, ca, issuer).map(|()| at))
                 .collect()
@@ -125,23 +126,31 @@ impl Clients {
             }
             .into());
         }
-        let (name, key) = (client.name(), Key::of(client));
+        let name = client.name();
+        let key = Key::of(client);
         if !key.can_verify() {
             return Err(refusal(format!("the certificate {name} {}", key.problem())));
         }
         if client.is_self_signed() && client.issuer.der == client.subject.der {
-            let listed = self.trusted.iter().find(|it| it.der == client.der).ok_or_else(|| {
-                format!("the certificate {name} is self-signed or has its CA's name, and is not in --tls-client-ca")
+            let listed = self
+                .trusted
+                .iter()
+                .find(|trusted| trusted.der == client.der);
+            let listed = listed.ok_or_else(|| {
+                format!(
+                    "the certificate {name} is self-signed or has its CA's name, and is not in \
+                     --tls-client-ca"
+                )
             });
             return listed
-                .and_then(|it| rules::check_own(it, self.role))
+                .and_then(|listed| rules::check_own(listed, self.role))
                 .map_err(refusal);
         }
         rules::check_own(client, self.role).map_err(refusal)?;
-        if !self.needs_root && self.trusted.iter().any(|it| it.der == client.der) {
+        if !self.needs_root && self.trusted.iter().any(|trusted| trusted.der == client.der) {
             return Ok(());
         }
-        let parsed = Vec::from_iter(sent.iter().filter_map(|it| Certificate::parse(it)));
+        let parsed = Vec::from_iter(sent.iter().filter_map(|der| Certificate::parse(der)));
         let diagnose = |error| self.diagnose(error, client, &parsed);
         let leaf = EndEntityCert::try_from(&client.der).map_err(diagnose)?;
         let (positions, anchors) = self.anchors(client, &parsed);
@@ -176,15 +185,20 @@ impl Clients {
         }
     }
 
-    /// Return the position and an anchor of each CA that a client's certificates name as their issuer. An
-    /// anchor has the name in the client's encoding, which may differ from that of a renewed CA.
+    /// Return the position and an anchor of each CA that a client's certificates name as their
+    /// issuer. An anchor has the name in the client's encoding, which may differ from that of a
+    /// renewed CA.
     fn anchors<'a>(
         &'a self,
         client: &'a Certificate,
         sent: &'a [Certificate],
     ) -> (Vec<usize>, Vec<TrustAnchor<'a>>) {
         let mut named = BTreeSet::new();
-        for issuer in [client].into_iter().chain(sent).map(|it| &it.issuer) {
+        for issuer in [client]
+            .into_iter()
+            .chain(sent)
+            .map(|certificate| &certificate.issuer)
+        {
             let positions =
                 (0..self.trusted.len()).filter(|&at| issuer.matches(&self.trusted[at].subject));
             named.extend(positions.map(|at| (at, &issuer.der[..])));
@@ -205,23 +219,25 @@ impl Clients {
         let found = attempt
             .anchors
             .iter()
-            .position(|it| std::ptr::eq(it, path.anchor()));
+            .position(|anchor| std::ptr::eq(anchor, path.anchor()));
         let at = attempt.positions[found.ok_or("the CA is unknown")?];
         let sent = path
             .intermediate_certificates()
-            .map(|it| Certificate::parse(&it.der()));
+            .map(|intermediate| Certificate::parse(&intermediate.der()));
         let sent: Vec<_> = sent
             .collect::<Option<_>>()
             .ok_or("an intermediate certificate is malformed")?;
         let mut chain = vec![attempt.client];
         for ca in &sent {
             // OpenSSL takes an issuer from the file if it can, whatever the client sends.
-            let is_twin = |it: &&Certificate| it.key == ca.key && it.subject.der == ca.subject.der;
+            let is_twin = |trusted: &&Certificate| {
+                trusted.key == ca.key && trusted.subject.der == ca.subject.der
+            };
             if self
                 .trusted
                 .iter()
                 .filter(is_twin)
-                .any(|it| chain[chain.len() - 1].names_as_issuer(it))
+                .any(|twin| chain[chain.len() - 1].names_as_issuer(twin))
             {
                 return Err(format!(
                     "the CA {} in --tls-client-ca can't be used",
@@ -231,16 +247,14 @@ impl Clients {
             check_issuer(&chain, ca, self.role, false, attempt.now)?;
             chain.push(ca);
         }
-        let ders = Vec::from_iter(sent.iter().map(|it| it.der.clone()));
+        let ders = Vec::from_iter(sent.iter().map(|ca| ca.der.clone()));
         let check_names = |ca: &Certificate| {
             let name_constraints = ca.extension(NAME_CONSTRAINTS).map(Into::into);
-            let (anchors, usage) = (
-                [TrustAnchor {
-                    name_constraints,
-                    ..path.anchor().clone()
-                }],
-                self.usage(),
-            );
+            let anchors = [TrustAnchor {
+                name_constraints,
+                ..path.anchor().clone()
+            }];
+            let usage = self.usage();
             match attempt.leaf.verify_for_usage(
                 self.algorithms.all,
                 &anchors,
@@ -276,10 +290,10 @@ impl Clients {
         let chain = [chain, &[ca]].concat();
         let mut first_reason = None;
         // CAs may have signed each other.
-        let is_new = |at: usize| chain.iter().all(|it| it.der != self.trusted[at].der);
+        let is_new = |at: usize| chain.iter().all(|link| link.der != self.trusted[at].der);
         for issuer in self.issuers[at]
             .iter()
-            .filter(|it| it.as_ref().map_or(true, |&at| is_new(at)))
+            .filter(|issuer| issuer.as_ref().map_or(true, |&at| is_new(at)))
         {
             let outcome = issuer.clone().and_then(|at| {
                 self.climb(&chain, at, now, check_names)?;
@@ -303,28 +317,45 @@ impl Clients {
         let name = client.name();
         refusal(match error {
             UnknownIssuer => {
-                match [client].into_iter().chain(sent).take(DEPTH_MAX).find_map(|it| other_encoding(it, sent)) {
+                match [client]
+                    .into_iter()
+                    .chain(sent)
+                    .take(DEPTH_MAX)
+                    .find_map(|certificate| other_encoding(certificate, sent))
+                {
                     Some(why) => why,
                     None => return CertificateError::UnknownIssuer.into(),
                 }
             }
-            CertExpired { time, not_after } => return CertificateError::ExpiredContext { time, not_after }.into(),
+            CertExpired { time, not_after } => {
+                return CertificateError::ExpiredContext { time, not_after }.into()
+            }
             CertNotValidYet { time, not_before } => {
                 return CertificateError::NotValidYetContext { time, not_before }.into()
             }
-            CaUsedAsEndEntity => format!("the certificate {name} has CA:TRUE, so it must be self-signed"),
+            CaUsedAsEndEntity => {
+                format!("the certificate {name} has CA:TRUE, so it must be self-signed")
+            }
             EndEntityUsedAsCa => format!("the certificate {name} has a signer that is not a CA"),
-            PathLenConstraintViolated => format!("the chain of {name} exceeds the path length of a CA"),
-            NameConstraintViolation => format!("the name constraints of a CA don't allow {name}, or are unsupported"),
+            PathLenConstraintViolated => {
+                format!("the chain of {name} exceeds the path length of a CA")
+            }
+            NameConstraintViolation => {
+                format!("the name constraints of a CA don't allow {name}, or are unsupported")
+            }
             RequiredEkuNotFoundContext(_) => {
-                format!("a CA of {name} has an extended key usage without {}", self.role.purpose().1)
+                format!(
+                    "a CA of {name} has an extended key usage without {}",
+                    self.role.purpose().1
+                )
             }
             _ => match self.unsupported(client, sent) {
                 Some(why) => why,
-                // Every CA that the `certificates` command makes has the same name, so this is a common mistake.
+                // Every CA that the `certificates` command makes has the same name, so this is a
+                // common mistake.
                 None if error == InvalidSignatureForPublicKey => format!(
-                    "the issuer of the certificate {name} is not in --tls-client-ca: a CA has the right name, but its \
-                     key doesn't match the signature"
+                    "the issuer of the certificate {name} is not in --tls-client-ca: a CA has \
+                     the right name, but its key doesn't match the signature"
                 ),
                 None => format!("the certificate {name} can't be verified: {error}"),
             },
@@ -339,7 +370,7 @@ impl Clients {
             let feature = match certificate
                 .extensions
                 .iter()
-                .find(|it| it.is_critical && !is_known(&it.id))
+                .find(|extension| extension.is_critical && !is_known(&extension.id))
             {
                 Some(extension) => Some(match extension.id.as_str() {
                     POLICIES => "critical certificate policies".into(),
@@ -362,20 +393,21 @@ impl Clients {
                         certificate.not_after,
                     )
                     .is_ok();
-                let (name, advice) = (
-                    certificate.name(),
-                    if works_in_file { ADD_TO_FILE } else { "" },
-                );
-                return Some(format!("the certificate {name} has {feature}, which ticketingd doesn't support{advice}"));
+                let name = certificate.name();
+                let advice = if works_in_file { ADD_TO_FILE } else { "" };
+                return Some(format!(
+                    "the certificate {name} has {feature}, which ticketingd doesn't \
+                     support{advice}"
+                ));
             }
             if let Some(issuer) = self
                 .trusted
                 .iter()
-                .find(|it| certificate.names_as_issuer(it))
+                .find(|ca| certificate.names_as_issuer(ca))
             {
                 return algorithms::obstacle(self.algorithms.all, certificate, issuer);
             }
-            let issuer = sent.iter().find(|it| certificate.names_as_issuer(it))?;
+            let issuer = sent.iter().find(|ca| certificate.names_as_issuer(ca))?;
             if let Some(why) = algorithms::obstacle(self.algorithms.all, certificate, issuer) {
                 return Some(why);
             }
@@ -393,11 +425,11 @@ fn is_root(ca: &Certificate, role: Role) -> bool {
 fn other_encoding(certificate: &Certificate, sent: &[Certificate]) -> Option<String> {
     let issuer = sent
         .iter()
-        .find(|it| it.subject.matches(&certificate.issuer))?;
+        .find(|ca| ca.subject.matches(&certificate.issuer))?;
     (issuer.subject.der != certificate.issuer.der && !issuer.is_self_signed()).then(|| {
         format!(
-            "the certificate {} encodes the name of the CA {} in another way than the CA itself, which ticketingd \
-             doesn't support{ADD_TO_FILE}",
+            "the certificate {} encodes the name of the CA {} in another way than the CA itself, \
+             which ticketingd doesn't support{ADD_TO_FILE}",
             certificate.name(),
             issuer.name()
         )
@@ -422,7 +454,7 @@ fn check_issuer(
     }
     let below = chain[1..]
         .iter()
-        .filter(|it| !it.subject.matches(&it.issuer))
+        .filter(|link| !link.subject.matches(&link.issuer))
         .count();
     rules::check_authority(ca, role, is_root, below, now.as_secs())?;
     rules::check_subject(chain[0], ca)
@@ -432,8 +464,8 @@ pub(super) fn parse(der: &[u8]) -> Result<Certificate, Error> {
     Certificate::parse(der).ok_or(CertificateError::BadEncoding.into())
 }
 
-// rustls's own checks of the handshake's signature would have webpki parse the certificate, which fails
-// for some self-signed ones.
+// rustls's own checks of the handshake's signature would have webpki parse the certificate, which
+// fails for some self-signed ones.
 impl ClientCertVerifier for Clients {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.hints
@@ -460,8 +492,8 @@ impl ClientCertVerifier for Clients {
             .algorithms
             .mapping
             .iter()
-            .filter(|it| it.0 == signed.scheme)
-            .flat_map(|it| it.1);
+            .filter(|(scheme, _)| *scheme == signed.scheme)
+            .flat_map(|(_, algorithms)| *algorithms);
         match fitting.any(|&algorithm| {
             algorithms::has_signed(&client, algorithm, message, signed.signature())
         }) {
@@ -485,8 +517,8 @@ impl ClientCertVerifier for Clients {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        // Without the last two, a client with such a key would send no certificate, and the log could
-        // not name the cause.
+        // Without the last two, a client with such a key would send no certificate, and the log
+        // could not name the cause.
         let unsupported = vec![
             SignatureScheme::ECDSA_NISTP521_SHA512,
             SignatureScheme::ED448,
@@ -507,7 +539,8 @@ mod tests {
         let mut trusted =
             pem::certificates(include_bytes!("../../../tests/ca_and_client.pem")).unwrap();
         let client = trusted.pop().unwrap();
-        let (first, last) = (trusted[0].not_before, trusted[0].not_after);
+        let first = trusted[0].not_before;
+        let last = trusted[0].not_after;
         assert_eq!(last - first, 10 * 86_400);
         #[allow(deprecated)]
         let clients = Clients::new(

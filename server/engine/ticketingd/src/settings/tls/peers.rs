@@ -1,4 +1,5 @@
-//! Checks the certificate of a node that this node has dialled, and explains failures between nodes.
+//! Checks the certificate of a node that this node has dialled, and explains failures between
+//! nodes.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, IpAddr, ServerName, UnixTime};
@@ -29,7 +30,8 @@ impl ServerCertVerifier for Dialed {
             } else {
                 "host name"
             };
-            let (name, host) = (own.name(), host.to_str());
+            let name = own.name();
+            let host = host.to_str();
             return Err(refusal(format!(
                 "{kind} mismatch, the certificate {name} is not valid for '{host}'"
             )));
@@ -60,11 +62,11 @@ impl ServerCertVerifier for Dialed {
     }
 }
 
-/// Compare names like OpenSSL in the reference. Unlike webpki, it uses the common name of a certificate
-/// that has no alternative host names.
+/// Compare names like OpenSSL in the reference. Unlike webpki, it uses the common name of a
+/// certificate that has no alternative host names.
 fn is_valid_for(certificate: &Certificate, host: &ServerName) -> bool {
     let all = certificate.list(ALTERNATIVE_NAMES).unwrap_or_default();
-    let names = |kind| Vec::from_iter(all.iter().filter_map(|it| tagged(&[*it], kind)));
+    let names = |kind| Vec::from_iter(all.iter().filter_map(|name| tagged(&[*name], kind)));
     match host {
         ServerName::IpAddress(IpAddr::V4(address)) => {
             names(IP_ADDRESS).contains(&&address.as_ref()[..])
@@ -103,8 +105,12 @@ pub fn explain_peer(error: &Error) -> String {
         Error::InvalidCertificate(cause) => {
             let why = match cause {
                 CertificateError::UnknownIssuer => "its issuer is not in --peer-tls-ca".into(),
-                CertificateError::BadSignature => "a signature of the node or on its certificate is wrong".into(),
-                CertificateError::Other(why) => why.to_string().replace("--tls-client-ca", "--peer-tls-ca"),
+                CertificateError::BadSignature => {
+                    "a signature of the node or on its certificate is wrong".into()
+                }
+                CertificateError::Other(why) => {
+                    why.to_string().replace("--tls-client-ca", "--peer-tls-ca")
+                }
                 _ => cause.to_string(),
             };
             format!("the certificate was rejected: {why}")
@@ -117,7 +123,8 @@ pub fn explain_peer(error: &Error) -> String {
             | UnknownCA
             | DecryptError),
         ) => format!(
-            "the TLS handshake failed: the other node rejected this node's certificate ({alert:?}); see its log"
+            "the TLS handshake failed: the other node rejected this node's certificate \
+             ({alert:?}); see its log"
         ),
         _ => format!("the TLS handshake failed: {error}; {advice}"),
     }

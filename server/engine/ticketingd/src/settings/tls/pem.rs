@@ -1,5 +1,6 @@
-//! Finds every block in a PEM file, or says why it can't. rustls's own reader silently skips a block
-//! that is indented, is UTF-16 or follows a byte order mark. `spec/certificates.toml` has the cases.
+//! Finds every block in a PEM file, or says why it can't. rustls's own reader silently skips a
+//! block that is indented, is UTF-16 or follows a byte order mark. `spec/certificates.toml` has the
+//! cases.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -35,7 +36,8 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
             "TRUSTED CERTIFICATE" => Certificate::parse_trusted,
             "PKCS7" | "CMS" => {
                 return Err(format!(
-                    "line {line}: a {label} block can't be used; convert it with openssl pkcs7 -print_certs"
+                    "line {line}: a {label} block can't be used; convert it with openssl pkcs7 \
+                     -print_certs"
                 ))
             }
             _ => continue,
@@ -105,7 +107,8 @@ pub fn has_revocation_list(content: &[u8]) -> bool {
 }
 
 fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
-    // The blocks are ASCII, to which UTF-16 only adds zeros and its mark. A bundle may mix the encodings.
+    // The blocks are ASCII, to which UTF-16 only adds zeros and its mark. A bundle may mix the
+    // encodings.
     let content = Vec::from_iter(
         content
             .iter()
@@ -116,7 +119,8 @@ fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
         .replace('\u{FEFF}', "")
         .replace("\r\n", "\n");
     let unended = |block: Block| Err(format!("line {}: the block has no END line", block.line));
-    let (mut found, mut open) = (Vec::new(), None::<Block>);
+    let mut found = Vec::new();
+    let mut open = None::<Block>;
     for (line, mut rest) in (1..).zip(text.split(['\n', '\r'])) {
         while let Some((before, is_end, label, after)) = marker(rest) {
             let before = before.trim_ascii();

@@ -69,7 +69,12 @@ pub fn check_authority(
     now: u64,
 ) -> Checked {
     let constraints = ca.list(BASIC_CONSTRAINTS);
-    let field = |tag| constraints.iter().flatten().find(|it| it.tag() == tag);
+    let field = |tag| {
+        constraints
+            .iter()
+            .flatten()
+            .find(|field| field.tag() == tag)
+    };
     let is_ca = match constraints {
         Some(_) => field(Tag::Boolean).is_some_and(|flag| flag.value() != [0]),
         // Old roots have no basic constraints.
@@ -79,7 +84,8 @@ pub fn check_authority(
             is_root && (is_marked || !ca.is_version_3)
         }
     };
-    let path_length = field(Tag::Integer).map(|it| it.decode_as::<u32>().unwrap_or(0) as usize);
+    let path_length =
+        field(Tag::Integer).map(|length| length.decode_as::<u32>().unwrap_or(0) as usize);
     let date = |time| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time));
     let problem = if !is_ca {
         "is not a CA: its basic constraints lack CA:TRUE".into()
@@ -108,21 +114,22 @@ fn common_problem(certificate: &Certificate, role: Role) -> Option<String> {
     if let Some(unknown) = certificate
         .extensions
         .iter()
-        .find(|it| it.is_critical && !is_known(&it.id))
+        .find(|extension| extension.is_critical && !is_known(&extension.id))
     {
         return Some(format!("has the unknown critical extension {}", unknown.id));
     }
     let (purpose, purpose_name) = role.purpose();
     match (certificate.is_trusted(role), certificate.list(PURPOSES)) {
         (Some(false), _) => Some(format!("has trust settings that exclude {}", role.plural())),
-        (None, Some(purposes)) if !purposes.iter().any(|&it| oid(it) == purpose) => {
+        (None, Some(purposes)) if !purposes.iter().any(|&listed| oid(listed) == purpose) => {
             Some(format!("has an extended key usage without {purpose_name}"))
         }
         _ => None,
     }
 }
 
-/// Check the client's subject against a CA's name constraints. webpki checks only alternative names.
+/// Check the client's subject against a CA's name constraints. webpki checks only alternative
+/// names.
 pub fn check_subject(client: &Certificate, ca: &Certificate) -> Checked {
     let Some(constraints) = ca.list(NAME_CONSTRAINTS) else {
         return Ok(());
@@ -138,8 +145,8 @@ pub fn check_subject(client: &Certificate, ca: &Certificate) -> Checked {
         .filter(|name| !has_dns_name && is_host(name));
     let addresses = client.attributes(EMAIL_ADDRESS).into_iter();
     for (kind, name) in hosts
-        .map(|it| (DNS_NAME, it))
-        .chain(addresses.map(|it| (EMAIL_NAME, it)))
+        .map(|host| (DNS_NAME, host))
+        .chain(addresses.map(|address| (EMAIL_NAME, address)))
     {
         let [permitted, excluded] = [0, 1].map(|number| {
             let subtrees = tagged(&constraints, number)
@@ -166,7 +173,7 @@ fn is_host(name: &str) -> bool {
         let has_letters = !label.is_empty()
             && label
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         has_letters && !label.starts_with('-') && !label.ends_with('-')
     };
     name.contains('.') && name.split('.').all(is_label)
@@ -174,7 +181,8 @@ fn is_host(name: &str) -> bool {
 
 /// RFC 5280, section 4.2.1.10.
 fn is_within(kind: u32, name: &str, base: &str) -> bool {
-    let (name, base) = (name.to_ascii_lowercase(), base.to_ascii_lowercase());
+    let name = name.to_ascii_lowercase();
+    let base = base.to_ascii_lowercase();
     name.strip_suffix(&base).is_some_and(|rest| {
         let separator = if kind == DNS_NAME { '.' } else { '@' };
         rest.is_empty()

@@ -16,9 +16,11 @@ pub fn refuse_if_nested(path: &Path) -> Result<(), OpenError> {
     if path.join(IDENTITY_FILE).symlink_metadata().is_ok() {
         return Ok(());
     }
-    // Either spelling can be the slip: through a link into a data directory, or out of one.
+    // Check the path both as written and with its links resolved, because a link may lead into a
+    // data directory or out of one.
     let absolute = std::path::absolute(path)?;
-    let (written, real) = (normalised(&absolute), real(&absolute));
+    let written = normalised(&absolute);
+    let real = real(&absolute);
     let outer = [&written]
         .into_iter()
         .chain(&real)
@@ -34,22 +36,23 @@ pub fn refuse_if_nested(path: &Path) -> Result<(), OpenError> {
     let others = outer
         .map(|other| ("inside", other))
         .chain(inner.into_iter().map(|other| ("directly above", other)));
-    let mut found = others.filter_map(|it| {
-        is_data_directory(&it.1)
-            .map(|is_one| is_one.then_some(it))
-            .transpose()
-    });
-    let Some((place, other)) = found.next().transpose()? else {
-        return Ok(());
-    };
-    Err(OpenError::Unusable(format!(
-        "no data directory is created at {}, because that is {place} the data directory {}. A server there would know \
-         no tickets, and could grant held keys again. To use the existing data, set --data-dir {}. If that data is no \
-         longer needed, move it somewhere else first",
+    for (place, other) in others {
+        if is_data_directory(&other)? {
+            return Err(refusal(path, place, &other));
+        }
+    }
+    Ok(())
+}
+
+fn refusal(path: &Path, place: &str, other: &Path) -> OpenError {
+    OpenError::Unusable(format!(
+        "no data directory is created at {}, because that is {place} the data directory {}. A \
+         server there would know no tickets, and could grant held keys again. To use the existing \
+         data, set --data-dir {}. If that data is no longer needed, move it somewhere else first",
         path.display(),
         other.display(),
-        for_shell(&other)
-    )))
+        for_shell(other)
+    ))
 }
 
 /// Resolve each `..` in an absolute path without looking at links.
@@ -70,7 +73,7 @@ fn real(path: &Path) -> Option<PathBuf> {
         .or_else(|| Some(real(path.parent()?)?.join(path.file_name()?)))
 }
 
-/// Ignore an error, unless it is a shortage, which says nothing about the file.
+/// Ignore an error, unless it is a lack of file descriptors, which says nothing about the file.
 fn if_readable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if lacks_descriptors(&error) => Err(error),
@@ -79,9 +82,11 @@ fn if_readable<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 fn is_data_directory(path: &Path) -> io::Result<bool> {
-    let (identity, mut start) = (path.join(IDENTITY_FILE), [0; MAGIC_PREFIX.len()]);
-    Ok(identity.is_file()
-        && if_readable(File::open(identity).and_then(|mut file| file.read_exact(&mut start)))?
-            .is_some()
-        && start == MAGIC_PREFIX)
+    let identity = path.join(IDENTITY_FILE);
+    let mut start = [0; MAGIC_PREFIX.len()];
+    if !identity.is_file() {
+        return Ok(false);
+    }
+    let read = File::open(identity).and_then(|mut file| file.read_exact(&mut start));
+    Ok(if_readable(read)?.is_some() && start == MAGIC_PREFIX)
 }

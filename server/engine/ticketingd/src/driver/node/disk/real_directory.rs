@@ -1,4 +1,11 @@
 //! A data directory on a real disk. Only one process can use it at a time.
+//!
+//! A file's contents are durable after `sync` (`fdatasync` on Linux), and its name after
+//! `sync_directory`. The store decides when to call them. The other syncs here spread large writes
+//! and deletions over time, so that they don't hold up the log.
+//!
+//! Files are opened relative to the directory's descriptor, so writes still succeed after the
+//! directory has been moved. `is_gone` detects that.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, Metadata};
@@ -30,13 +37,18 @@ const CHUNK_BYTES: usize = 128 << 10;
 const PIECE_BYTES: usize = 512 << 10;
 /// Freeing a whole segment at once can block the disk for tens of milliseconds.
 const FREED_PIECE_BYTES: usize = 2 << 20;
+/// If syncing one piece takes this long, the next is `PIECE_GROWTH` times as large.
 const SLOW_SYNC: Duration = Duration::from_millis(200);
+const PIECE_GROWTH: usize = 4;
 
 struct RealDirectory {
+    /// The path as the operator gave it, for messages.
     label: String,
+    /// The absolute path, under which the next process will look for the log.
     path: PathBuf,
+    /// The open directory.
     folder: File,
-    /// The file on which this process holds a lock.
+    /// The file on which this process holds a lock. None if a mere check found no such file.
     lock: Option<File>,
     files: Mutex<Files>,
     /// Frees the disk space of deleted files.
@@ -47,8 +59,14 @@ struct RealDirectory {
 #[derive(Default)]
 struct Files {
     by_name: BTreeMap<String, Arc<File>>,
-    /// The path and the status of the newest segment among them.
-    segment: Option<Arc<(PathBuf, Metadata)>>,
+    /// The newest segment of the log among them.
+    segment: Option<Arc<OpenSegment>>,
+}
+
+/// The log is gone once `path` no longer leads to the device and inode in `status`.
+struct OpenSegment {
+    path: PathBuf,
+    status: Metadata,
 }
 
 /// Open or create a directory, and lock it. With `only_check`, a missing lock file isn't created.
@@ -72,9 +90,10 @@ pub fn lock(path: &Path, only_check: bool) -> Result<Locked, OpenError> {
         files: Mutex::default(),
         freeing: Worker::start("free")?,
     };
-    directory.hold(only_check)?;
+    directory.take_locks(only_check)?;
     let directory = Arc::new(directory);
-    let (measured, watched) = (directory.clone(), directory.clone());
+    let measured = directory.clone();
+    let watched = directory.clone();
     let space = Arc::new(Space::new(move |wanted| measured.free_bytes(wanted)));
     Ok(Locked {
         directory,
@@ -103,7 +122,8 @@ fn make(path: &Path) -> io::Result<()> {
         DirBuilder::new()
             .mode(if made == path { 0o700 } else { 0o777 })
             .create(made)?;
-        // After a failed sync, the next start must not use a directory that a power failure may take away.
+        // After a failed sync, the next start must not use a directory that a power failure may
+        // take away.
         open_folder(&made.join(".."))?
             .sync_all()
             .inspect_err(|_| _ = std::fs::remove_dir(made))?;
@@ -111,8 +131,8 @@ fn make(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Identify a file without asking for its times. Once they were read, Linux gives the next write a new time,
-/// however soon it follows, and the sync may then have to write the inode too.
+/// Identify a file without asking for its times. Once they were read, Linux gives the next write a
+/// new time, however soon it follows, and the sync may then have to write the inode too.
 fn device_and_inode(path: &Path) -> io::Result<(u64, u64)> {
     #[cfg(target_os = "linux")]
     if let Ok(found) = rustix::fs::statx(CWD, path, AtFlags::empty(), rustix::fs::StatxFlags::INO) {
@@ -129,30 +149,25 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl RealDirectory {
-    /// Lock both the directory and a file in it. The first release locks only the directory. NFS shows only
-    /// locks on regular files to other machines, and may not lock directories at all.
-    fn hold(&mut self, only_check: bool) -> Result<(), OpenError> {
+    /// Lock both the directory and a file in it. The first release locks only the directory. NFS
+    /// shows only locks on regular files to other machines, and may not lock directories at all.
+    fn take_locks(&mut self, only_check: bool) -> Result<(), OpenError> {
         let refusal = |problem: &str| {
             Err(OpenError::Unusable(format!(
                 "data directory {} {problem}",
                 self.label
             )))
         };
-        let in_use = "is in use by another process. Stop that process first; a server with another --data-dir would \
-                      not know its tickets";
+        let in_use = "is in use by another process. Stop that process first; a server with \
+                      another --data-dir would not know its tickets";
         if flock(&self.folder, FlockOperation::NonBlockingLockExclusive) == Err(Errno::WOULDBLOCK) {
             return refusal(in_use);
         }
-        let file = match self.open(
-            LOCK,
-            OFlags::RDWR
-                | OFlags::NOFOLLOW
-                | if only_check {
-                    OFlags::empty()
-                } else {
-                    OFlags::CREATE
-                },
-        ) {
+        let mut flags = OFlags::RDWR | OFlags::NOFOLLOW;
+        if !only_check {
+            flags |= OFlags::CREATE;
+        }
+        let file = match self.open(LOCK, flags) {
             Err(error) if only_check && error.kind() == ErrorKind::NotFound => return Ok(()),
             file => file?,
         };
@@ -170,13 +185,14 @@ impl RealDirectory {
         Ok(())
     }
 
+    /// Whether the newest segment was deleted, moved or replaced. A passing error doesn't count.
     fn is_gone(&self) -> bool {
         let Some(segment) = locked(&self.files).segment.clone() else {
             return false;
         };
-        let (path, written) = &*segment;
+        let OpenSegment { path, status } = &*segment;
         match device_and_inode(path) {
-            Ok(found) => found != (written.dev(), written.ino()),
+            Ok(found) => found != (status.dev(), status.ino()),
             Err(error) => matches!(
                 Errno::from_io_error(&error),
                 Some(Errno::NOENT | Errno::NOTDIR | Errno::STALE)
@@ -184,7 +200,8 @@ impl RealDirectory {
         }
     }
 
-    /// Return the free space on the disk. Below `wanted`, wait for that of deleted files too.
+    /// Return the free space on the disk. If it is at most `wanted`, first wait until the deleted
+    /// files have been freed.
     fn free_bytes(&self, wanted: usize) -> usize {
         if self.free_now() <= wanted {
             self.freeing.wait();
@@ -221,7 +238,8 @@ impl RealDirectory {
         .into())
     }
 
-    /// Return a file for writing, which stays open. No call to the disk is made while the list is locked.
+    /// Return a file for writing, which stays open. No call to the disk is made while the list is
+    /// locked.
     fn file(&self, name: &str) -> io::Result<Arc<File>> {
         if let Some(file) = locked(&self.files).by_name.get(name) {
             return Ok(file.clone());
@@ -229,6 +247,7 @@ impl RealDirectory {
         self.keep_open(name, Arc::new(self.open(name, OFlags::RDWR)?))
     }
 
+    /// Cache a file for writing. A segment evicts all cached segments but the newest.
     fn keep_open(&self, name: &str, file: Arc<File>) -> io::Result<Arc<File>> {
         let segment = name
             .starts_with(SEGMENT_PREFIX)
@@ -240,22 +259,28 @@ impl RealDirectory {
             let newest = files
                 .by_name
                 .keys()
-                .rfind(|held| held.starts_with(SEGMENT_PREFIX))
+                .rfind(|cached| cached.starts_with(SEGMENT_PREFIX))
                 .cloned();
-            files.by_name.retain(|held, _| {
-                !held.starts_with(SEGMENT_PREFIX) || Some(held) == newest.as_ref()
+            files.by_name.retain(|cached, _| {
+                !cached.starts_with(SEGMENT_PREFIX) || Some(cached) == newest.as_ref()
             });
             if newest.is_none_or(|newest| *name > *newest) {
-                files.segment = Some(Arc::new((self.path.join(name), status)));
+                files.segment = Some(Arc::new(OpenSegment {
+                    path: self.path.join(name),
+                    status,
+                }));
             }
         }
         files.by_name.insert(name.into(), file.clone());
         Ok(file)
     }
 
+    /// Remove a file from the cache of open files.
     fn forget(&self, name: &str) -> Option<Arc<File>> {
         let mut files = locked(&self.files);
-        files.segment.take_if(|segment| segment.0.ends_with(name));
+        files
+            .segment
+            .take_if(|segment| segment.path.ends_with(name));
         files.by_name.remove(name)
     }
 }
@@ -300,15 +325,14 @@ impl Directory for RealDirectory {
             .read_exact_at(buffer, offset as u64)
     }
 
+    /// Create or replace a file, and write `size` zeros to it, so that its blocks are allocated.
     fn create(&self, name: &str, size: usize) -> io::Result<()> {
         self.forget(name);
         // A file that begins empty, such as a snapshot, may need all space of the deleted ones.
         self.free_bytes(if size == 0 { usize::MAX } else { size });
         let file = self.open(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)?;
-        let (zeros, mut pace) = (
-            vec![0; size.min(CHUNK_BYTES)],
-            Pace::new(&file, PIECE_BYTES),
-        );
+        let zeros = vec![0; size.min(CHUNK_BYTES)];
+        let mut pace = Pace::new(&file, PIECE_BYTES);
         let filled = (0..size).step_by(CHUNK_BYTES).try_for_each(|offset| {
             file.write_all_at(&zeros[..CHUNK_BYTES.min(size - offset)], offset as u64)?;
             pace.changed(CHUNK_BYTES)
@@ -339,8 +363,10 @@ impl Directory for RealDirectory {
         renameat(&self.folder, name, &self.folder, to)?;
         let file = self.forget(name);
         // A new segment stays open, because the log can't do without it if descriptors run short.
-        file.filter(|_| to.starts_with(SEGMENT_PREFIX))
-            .map_or(Ok(()), |file| self.keep_open(to, file).map(drop))
+        if let Some(segment) = file.filter(|_| to.starts_with(SEGMENT_PREFIX)) {
+            self.keep_open(to, segment)?;
+        }
+        Ok(())
     }
 
     /// Remove a file. If it is large, its disk space is freed in the background.
@@ -368,7 +394,8 @@ impl Directory for RealDirectory {
 
 /// Shrink a deleted file step by step.
 fn free(file: &File) -> io::Result<()> {
-    let (status, mut pace) = (file.metadata()?, Pace::new(file, FREED_PIECE_BYTES));
+    let status = file.metadata()?;
+    let mut pace = Pace::new(file, FREED_PIECE_BYTES);
     // Another hard link may be part of a backup.
     let mut size = if status.nlink() == 0 { status.len() } else { 0 };
     while size > FREED_PIECE_BYTES as u64 {
@@ -379,8 +406,8 @@ fn free(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs a large change in pieces, so that no single sync delays the log for long. If each sync is slow,
-/// many small pieces would take minutes, so the pieces then grow.
+/// Syncs a large change in pieces, so that no single sync delays the log for long. If each sync is
+/// slow, many small pieces would take minutes, so the pieces then grow.
 struct Pace<'a> {
     file: &'a File,
     piece_bytes: usize,
@@ -403,7 +430,7 @@ impl<'a> Pace<'a> {
             self.file.sync_data()?;
             self.unsynced_bytes = 0;
             if begun.elapsed() >= SLOW_SYNC {
-                self.piece_bytes = self.piece_bytes.saturating_mul(4);
+                self.piece_bytes = self.piece_bytes.saturating_mul(PIECE_GROWTH);
             }
         }
         Ok(())

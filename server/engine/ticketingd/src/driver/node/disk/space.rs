@@ -4,13 +4,16 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ticketing_node::storage::store::Sizes;
 
-/// A segment may take this part of the space, because its entries may also enlarge the snapshot.
+/// A new segment may take the unreserved space divided by this number. It can't have all, because
+/// its entries may also enlarge the snapshot.
 const SEGMENT_PART: usize = 4;
-const NOTHING: usize = usize::MAX;
+/// Stands for None in `Space::reserved_bytes`.
+const NO_RESERVATION: usize = usize::MAX;
 
 /// The event loop calls `reserve`. The other methods may block.
 pub struct Space {
-    /// See `RealDirectory::free_bytes`.
+    /// Returns the disk's free space. If that doesn't exceed the argument, it first waits until the
+    /// deleted files have been freed.
     free_bytes: Box<dyn Fn(usize) -> usize + Send + Sync>,
     reserved_bytes: AtomicUsize,
 }
@@ -19,17 +22,19 @@ impl Space {
     pub fn new(free_bytes: impl Fn(usize) -> usize + Send + Sync + 'static) -> Self {
         Space {
             free_bytes: Box::new(free_bytes),
-            reserved_bytes: NOTHING.into(),
+            reserved_bytes: NO_RESERVATION.into(),
         }
     }
 
-    /// See `ClusterNode::reserved_bytes`.
+    /// Set the disk space that the next snapshot may need, or None if a snapshot would free
+    /// nothing.
     pub fn reserve(&self, bytes: Option<usize>) {
-        self.reserved_bytes.store(bytes.unwrap_or(NOTHING), Relaxed);
+        self.reserved_bytes
+            .store(bytes.unwrap_or(NO_RESERVATION), Relaxed);
     }
 
     fn reserved_bytes(&self) -> Option<usize> {
-        Some(self.reserved_bytes.load(Relaxed)).filter(|&bytes| bytes != NOTHING)
+        Some(self.reserved_bytes.load(Relaxed)).filter(|&bytes| bytes != NO_RESERVATION)
     }
 
     /// Return the free space that no snapshot needs.
@@ -37,12 +42,13 @@ impl Space {
         self.left_for(usize::MAX)
     }
 
+    /// Like `left`, but don't wait for deleted files if more than `wanted` bytes are left anyway.
     fn left_for(&self, wanted: usize) -> usize {
         let reserved = self.reserved_bytes().unwrap_or(0);
         (self.free_bytes)(wanted.saturating_add(reserved)).saturating_sub(reserved)
     }
 
-    /// See `Store::room`.
+    /// Return the size in bytes of the largest segment that the store may create now.
     pub fn for_segment(&self) -> usize {
         match self.reserved_bytes() {
             // A restarted node can't apply its log, and so replace it, until it takes new entries.

@@ -1,4 +1,13 @@
-//! Writes to the log on a thread of its own. Saves that arrive during a sync share the next one.
+//! Writes the log on a thread of its own, so that heartbeats go on while the disk is slow.
+//!
+//! The thread `wal` owns the `Store`, and runs the event loop's `Job`s in order. It uses group
+//! commit: the saves that arrive during a sync share the next one. `Event::Synced` follows the
+//! sync, and only then does the node send the votes and acknowledgements that depend on those
+//! saves. Two more threads create the next segment and write snapshot files.
+//!
+//! A failed write or sync of the log is never retried, because the kernel may have dropped the
+//! unwritten pages. The thread reports it and ends. A *shortage* (no free space, or no file
+//! descriptor) while creating a file is not fatal, because nothing refers to that file yet.
 
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,17 +33,19 @@ use crate::failure::lacks_descriptors;
 const GROUP_BYTES: usize = 4 << 20;
 /// How often an idle writer checks that its log exists, and that a full disk has space again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often `Event::Measured` is sent.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the writer's threads tell the event loop.
 pub enum Event {
-    /// The number of the last save that is on disk, and how long the write took.
+    /// All saves up to this number are durable. Their last group took this long to write and sync.
     Synced(u64, Duration),
     /// Why the log can't grow, or None if it can again.
     Full(Option<Arc<io::Error>>),
-    /// A snapshot, and the size of its file. After a shortage, it isn't stored and no entries are deleted.
+    /// A snapshot, and the size of its file. After a shortage, it isn't stored and no entries are
+    /// deleted.
     SnapshotWritten(Snapshot, io::Result<usize>),
-    /// The size of the log, and `Space::left`.
+    /// The size of the log, and the free space that no snapshot needs, both in bytes.
     Measured(u64, usize),
     /// The log was deleted or moved. Nothing more is written.
     LogGone,
@@ -42,28 +53,36 @@ pub enum Event {
     Failed(io::Error),
 }
 
+/// Work for the thread that owns the store.
 pub enum Job {
-    /// A save, and the file of its snapshot.
+    /// Make a save durable. If it installs a snapshot, this has the snapshot's file.
     Write(Save, Option<File>),
+    /// Store the id of a cluster that this node has contacted, so that it never founds another.
     NoteCluster(Vec<u8>),
-    /// On a full disk, this is written with the next snapshot.
+    /// Store which clusters this one has replaced through `recover`. During a shortage, that is put
+    /// off until the next snapshot.
     NoteSuccession(Succession),
+    /// Leave a file that keeps the node from starting again.
     WriteStopFile(StopFile),
-    /// Make a staged snapshot the current one, and delete the log up to this entry.
+    /// Record in the log that a *staged* snapshot, whose file is already durable, is the current
+    /// one. Then delete the segments that have no entry after this index.
     Mark(Mark, u64),
-    /// Look at whether the disk is full.
-    Look,
-    /// Stop after the earlier jobs, and drop this.
+    /// Only wake the thread, which checks for a shortage before each job.
+    CheckShortage,
+    /// Stop after the earlier jobs. Dropping the sender tells `Writer::close` that they are done.
     Close(Sender<()>),
 }
 
 /// What all threads of a writer use.
 struct Shared {
     directory: Arc<dyn Directory>,
+    /// Returns whether the log was deleted or moved.
     is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Passes an event to the event loop, and wakes it.
     tell: Box<dyn Fn(Event) + Send + Sync>,
     /// Snapshots with the same index have the same file name, so only one is written at a time.
     staging: Mutex<()>,
+    /// Whether the last `Event::Full` reported a shortage.
     was_full: AtomicBool,
 }
 
@@ -85,13 +104,16 @@ impl Shared {
         });
     }
 
+    /// Report the beginning or the end of a shortage.
     fn tell_full(&self, shortage: Option<Arc<io::Error>>) {
-        if self.was_full.swap(shortage.is_some(), Relaxed) != shortage.is_some() {
+        let was_full = self.was_full.swap(shortage.is_some(), Relaxed);
+        if was_full != shortage.is_some() {
             (self.tell)(Event::Full(shortage));
         }
     }
 
-    /// See `Store::outwait`.
+    /// Handle a failure to create a file. After a shortage, sleep and return None, so that the
+    /// store tries again. Otherwise, return the error with which it must give up.
     fn outwait(&self, error: io::Error) -> Option<io::Error> {
         if !is_temporary(&error) {
             return Some(error);
@@ -107,6 +129,7 @@ impl Shared {
     }
 }
 
+/// The event loop's handle to the threads. Once they run, only `close` blocks.
 pub struct Writer {
     jobs: Sender<Job>,
     shared: Arc<Shared>,
@@ -115,7 +138,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Start the threads. The writer calls `is_gone` before each write, and now and then if it is idle.
+    /// Start the threads. The writer calls `is_gone` before each write, and now and then if it is
+    /// idle.
     pub fn start(
         mut store: Store,
         is_gone: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -130,19 +154,19 @@ impl Writer {
             staging: Mutex::default(),
             was_full: false.into(),
         });
-        let (waiting, room) = (shared.clone(), space.clone());
+        let waiting = shared.clone();
+        let segment_space = space.clone();
         store.outwait = Box::new(move |error| waiting.outwait(error));
-        store.room = Arc::new(move || room.for_segment());
-        let (wake, segments, stager) = (
-            jobs.clone(),
-            Worker::start("segment")?,
-            Worker::start("snapshot")?,
-        );
+        store.room = Arc::new(move || segment_space.for_segment());
+        let wake = jobs.clone();
+        let segments = Worker::start("segment")?;
+        let stager = Worker::start("snapshot")?;
         store.in_background = Box::new(move |task| {
-            let (wake, segments) = (wake.clone(), segments.clone());
+            let wake = wake.clone();
+            let segments = segments.clone();
             segments.run(move || {
                 task();
-                _ = wake.send(Job::Look);
+                _ = wake.send(Job::CheckShortage);
             });
             Box::new(move || segments.wait())
         });
@@ -181,7 +205,8 @@ impl Writer {
             base_index,
         }: Compacted,
     ) {
-        let (jobs, shared) = (self.jobs.clone(), self.shared.clone());
+        let jobs = self.jobs.clone();
+        let shared = self.shared.clone();
         self.stager.run(move || {
             let stage = || stage_snapshot(&*shared.directory, snapshot.clone(), &file);
             match shared
@@ -199,7 +224,8 @@ impl Writer {
 
     /// Finish all queued writes. Return false if that takes longer than `timeout`.
     pub fn close(&mut self, timeout: Duration) -> bool {
-        let (until, (done, is_done)) = (Instant::now() + timeout, channel());
+        let until = Instant::now() + timeout;
+        let (done, is_done) = channel();
         let has_ended = |receiver: Receiver<()>| {
             receiver.recv_timeout(until.saturating_duration_since(Instant::now()))
                 == Err(RecvTimeoutError::Disconnected)
@@ -213,16 +239,20 @@ impl Writer {
     }
 }
 
+/// Whether an error is a shortage of free space or file descriptors.
 pub fn is_temporary(error: &io::Error) -> bool {
     is_full(error) || lacks_descriptors(error)
 }
 
+/// The state of the thread that owns the store.
 struct Thread {
     store: Store,
     shared: Arc<Shared>,
     queued: Receiver<Job>,
     space: Arc<Space>,
+    /// Measures disk usage, which may block. It is the thread that also stages snapshots.
     measurer: Worker,
+    /// The value of a `Job::NoteSuccession` that a shortage has put off.
     unwritten: Option<Succession>,
     /// When the size of the log was last reported.
     measured: Option<Instant>,
@@ -231,43 +261,52 @@ struct Thread {
 impl Thread {
     fn run(&mut self) -> io::Result<()> {
         self.store.prepare();
+        // The job that ended the last group, and has therefore left the queue already.
         let mut next = None;
         loop {
             self.report();
-            match next.take().map_or_else(|| self.wait(), Ok)? {
+            let job = match next.take() {
+                Some(job) => job,
+                None => self.wait()?,
+            };
+            match job {
                 Job::Write(save, install) => next = self.write(save, install)?,
                 Job::NoteCluster(cluster_id) => self.store.note_cluster(cluster_id)?,
                 Job::NoteSuccession(succession) => {
                     self.unwritten = Some(succession);
                     match self.write_succession() {
                         Err(error) if is_temporary(&error) => {}
-                        written => self.unwritten = written.map(|()| None)?,
+                        Err(error) => return Err(error),
+                        Ok(()) => self.unwritten = None,
                     }
                 }
                 Job::WriteStopFile(file) => self
                     .store
                     .patiently(|| write_stop_file(&*self.shared.directory, file))?,
                 Job::Mark(mark, base_index) => {
-                    let (snapshot, size) = (mark.snapshot.clone(), mark.file_bytes as usize);
+                    let snapshot = mark.snapshot.clone();
+                    let size = mark.file_bytes as usize;
                     self.store.patiently(|| self.write_succession())?;
                     self.unwritten = None;
                     self.store.mark_snapshot(mark)?;
                     self.store.drop_below(base_index)?;
                     (self.shared.tell)(Event::SnapshotWritten(snapshot, Ok(size)));
                 }
-                Job::Look => {}
+                Job::CheckShortage => {}
                 Job::Close(_done) => return Ok(()),
             }
         }
     }
 
+    /// Wait for the next job. If none comes, check that the log exists, and try again to create a
+    /// segment that a shortage has prevented.
     fn wait(&mut self) -> io::Result<Job> {
         self.queued.recv_timeout(RETRY_INTERVAL).or_else(|_| {
             self.shared.check_log()?;
             if self.store.shortage().is_some() {
                 self.store.prepare();
             }
-            Ok(Job::Look)
+            Ok(Job::CheckShortage)
         })
     }
 
@@ -278,11 +317,9 @@ impl Thread {
             .is_none_or(|measured| measured.elapsed() >= MEASURE_INTERVAL)
         {
             self.measured = Some(Instant::now());
-            let (reader, space, shared) = (
-                self.store.reader().clone(),
-                self.space.clone(),
-                self.shared.clone(),
-            );
+            let reader = self.store.reader().clone();
+            let space = self.space.clone();
+            let shared = self.shared.clone();
             self.measurer.run(move || {
                 if let Ok(bytes) = reader.wal_bytes() {
                     (shared.tell)(Event::Measured(bytes, space.left()));
@@ -291,14 +328,18 @@ impl Thread {
         }
     }
 
-    /// Write all queued saves as one group. Return the job that ended the group, if any.
+    /// Write and sync `first` and the saves queued behind it as one group. Only the first may
+    /// install a snapshot. Return the job that ended the group, if any.
     fn write(&mut self, first: Save, install: Option<File>) -> io::Result<Option<Job>> {
-        let (mut size, mut number) = (size_of_all(&first.entries), first.number);
-        let (mut saves, mut next) = (vec![first], None);
+        let mut size = size_of_all(&first.entries);
+        let mut number = first.number;
+        let mut saves = vec![first];
+        let mut next = None;
         while size < GROUP_BYTES && next.is_none() {
             match self.queued.try_recv() {
                 Ok(Job::Write(save, None)) => {
-                    (size, number) = (size + size_of_all(&save.entries), save.number);
+                    size += size_of_all(&save.entries);
+                    number = save.number;
                     saves.push(save);
                 }
                 Ok(other) => next = Some(other),

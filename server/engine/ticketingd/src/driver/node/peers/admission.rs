@@ -6,7 +6,7 @@ use ticketing_node::peers::frames;
 use ticketing_node::peers::hello::{Card, PeerRefused, OTHER_CLUSTER};
 use ticketing_node::raft::messages::{Body, Message};
 
-use super::channel::{Channel, Trouble, HANDSHAKE_NS};
+use super::channel::{Channel, ChannelError, HANDSHAKE_NS};
 use super::outbox::Outbox;
 use super::pair::{Pair, BULK, CONTROL};
 use super::{card, event, Node, Peers, BEAT_NS};
@@ -14,13 +14,20 @@ use super::{card, event, Node, Peers, BEAT_NS};
 /// A process counts as running if it was heard within this many beats.
 const LIVE_BEATS: u32 = 3;
 pub const DIAL_AGAIN: &str = "an earlier process of the peer was still connected";
+/// The reason of a refusal if two processes claim one slot.
 const DOUBLE: &str = "double";
 const CONNECTED_AGAIN: &str = "the peer connected again";
 
 /// Close a connection that can't go on, and log why.
-pub fn give_up(node: &mut Node, log: &Logger, channel: &mut Channel, trouble: Trouble, now: u64) {
-    match trouble {
-        Trouble::Bad(bad) => {
+pub fn close_with_error(
+    node: &mut Node,
+    log: &Logger,
+    channel: &mut Channel,
+    error: ChannelError,
+    now: u64,
+) {
+    match error {
+        ChannelError::Bad(bad) => {
             event(
                 log,
                 Level::Warning,
@@ -32,7 +39,7 @@ pub fn give_up(node: &mut Node, log: &Logger, channel: &mut Channel, trouble: Tr
             );
             channel.close(&bad.0);
         }
-        Trouble::Refused(refused) => {
+        ChannelError::Refused(refused) => {
             refuse(channel, &refused);
             log_refusal(
                 node,
@@ -88,59 +95,64 @@ fn log_refusal(
 }
 
 fn two_processes(card: &Card) -> String {
-    let (node_id, slot) = (card.hello.node_id, card.hello.slot);
-    format!("node {node_id:016x} of slot {slot} runs in two processes, because its directory was copied")
+    let node_id = card.hello.node_id;
+    let slot = card.hello.slot;
+    format!(
+        "node {node_id:016x} of slot {slot} runs in two processes, because its directory was \
+         copied"
+    )
 }
 
 impl Peers {
-    /// Handle a newly authenticated connection. It is paired up once the peer's other one is authenticated too.
-    pub(super) fn authenticated(&mut self, node: &mut Node, place: usize, now: u64) {
-        let channel = &self.loose[place];
+    /// Handle a newly authenticated connection. It is paired up once the peer's other one is
+    /// authenticated too.
+    pub(super) fn authenticated(&mut self, node: &mut Node, position: usize, now: u64) {
+        let channel = &self.unpaired[position];
         if channel.handshake.opening.channel == CHANNEL_RELAY {
             // A relay is neither half of a pair nor evidence of a copy.
-            return self.adopt(node, place);
+            return self.adopt(node, position);
         }
-        let (said, opening, address) = (
-            channel.card().clone(),
-            channel.handshake.opening,
-            channel.address.clone(),
-        );
-        if self.answered(node, &said, &address, channel.opened_ns, now) {
+        let peer_card = channel.card().clone();
+        let opening = channel.handshake.opening;
+        let address = channel.address.clone();
+        if self.answered(node, &peer_card, &address, channel.opened_ns, now) {
             return;
         }
-        let slot = said.hello.slot;
+        let slot = peer_card.hello.slot;
         let is_live =
             |old: &Pair| old.ended().is_none() && old.channels[CONTROL].silent_beats < LIVE_BEATS;
         if self
             .pairs
             .get(&slot)
-            .is_some_and(|old| is_live(old) && old.card.run != said.run)
+            .is_some_and(|old| is_live(old) && old.card.run != peer_card.run)
         {
-            return self.turn_away(place, now);
+            return self.turn_away(position, now);
         }
-        let is_other = |it: &Channel| {
-            let key = |card: &Card, pair| (card.hello.slot, card.run, pair);
-            it.is_half
-                && it.ended.is_none()
-                && key(it.card(), it.handshake.opening.pair) == key(&said, opening.pair)
+        let is_other = |half: &Channel| {
+            half.awaits_partner
+                && half.ended.is_none()
+                && half.card().hello.slot == slot
+                && half.card().run == peer_card.run
+                && half.handshake.opening.pair == opening.pair
         };
-        let other = self.loose.iter().position(is_other);
-        let Some(other) =
-            other.filter(|&other| self.loose[other].handshake.opening.channel != opening.channel)
+        let other = self.unpaired.iter().position(is_other);
+        let Some(other) = other
+            .filter(|&other| self.unpaired[other].handshake.opening.channel != opening.channel)
         else {
             if let Some(other) = other {
-                self.loose[other].close(CONNECTED_AGAIN);
+                self.unpaired[other].close(CONNECTED_AGAIN);
             }
-            let channel = &mut self.loose[place];
-            channel.is_half = true;
-            channel.deadline = (
+            let channel = &mut self.unpaired[position];
+            channel.awaits_partner = true;
+            channel.set_deadline(
                 now + HANDSHAKE_NS,
-                "the other connection of the pair is missing".into(),
+                "the other connection of the pair is missing",
             );
             return;
         };
-        let mut channels =
-            [place.max(other), place.min(other)].map(|place| self.loose.remove(place));
+        // Remove the later one first, so that the other keeps its position.
+        let mut channels = [position.max(other), position.min(other)]
+            .map(|position| self.unpaired.remove(position));
         channels.sort_by_key(|channel| channel.handshake.opening.channel != CHANNEL_CONTROL);
         if let Some(mut old) = self.pairs.remove(&slot) {
             old.end(CONNECTED_AGAIN);
@@ -154,8 +166,10 @@ impl Peers {
         self.admit(node, Pair::new(channels, outbox), now);
     }
 
+    /// Tell the node about a new pair, unless the peer doesn't fit, and handle its early frames.
     fn admit(&mut self, node: &mut Node, mut pair: Pair, now: u64) {
-        let (slot, own) = (pair.card.hello.slot, card(node, self.run, ANY_SLOT));
+        let slot = pair.card.hello.slot;
+        let own = card(node, self.run, ANY_SLOT);
         if check_identity(node, &self.log, &own, &mut pair, now) {
             self.dialers
                 .iter_mut()
@@ -183,21 +197,26 @@ impl Peers {
         }
         self.pairs.insert(slot, pair);
         for end in [CONTROL, BULK] {
-            self.take_news(node, slot, end, now);
+            self.handle_frames(node, slot, end, now);
         }
     }
 
     fn warn_of_version_3(&mut self, pair: &Pair, now: u64) {
-        let (slot, run) = (pair.card.hello.slot, pair.card.run);
+        let slot = pair.card.hello.slot;
+        let run = pair.card.run;
         let fact = match pair.card.serves_version_3 {
             Some(false) => return,
-            _ if self.warned_runs.insert(slot, run) == Some(run) => return,
             Some(true) => "has --listen-v3",
             None => "has a release that doesn't say whether it has --listen-v3",
         };
+        let warned_run = self.warned_runs.insert(slot, run);
+        if warned_run == Some(run) {
+            return;
+        }
         let text = format!(
-            "the node in slot {slot} {fact}. ticketingd has no protocol version 3, so such clients get no lock while \
-             it leads; if you have any, run ticketing-server on all nodes"
+            "the node in slot {slot} {fact}. ticketingd has no protocol version 3, so such \
+             clients get no lock while it leads; if you have any, run ticketing-server on all \
+             nodes"
         );
         event(
             &self.log,
@@ -211,45 +230,50 @@ impl Peers {
     }
 
     /// Handle a connection for a slot in which another process has just been heard.
-    fn turn_away(&mut self, place: usize, now: u64) {
+    fn turn_away(&mut self, position: usize, now: u64) {
         let to_majority_ns = self.to_majority_ns(self.slot);
-        let channel = &mut self.loose[place];
-        let (said, slot) = (channel.card(), channel.card().hello.slot);
+        let channel = &mut self.unpaired[position];
+        let peer_card = channel.card();
+        let slot = channel.card().hello.slot;
         let Some(old) = self.pairs.get_mut(&slot) else {
             return;
         };
-        let text = if old.card.hello.node_id != said.hello.node_id {
+        let text = if old.card.hello.node_id != peer_card.hello.node_id {
             format!("another node of slot {slot} is already connected")
         } else if old.card.hello.extras.is_none() {
-            format!("{}; stop both, and replace the node", two_processes(said))
+            format!(
+                "{}; stop both, and replace the node",
+                two_processes(peer_card)
+            )
         } else {
             // This is a restart, unless the earlier process still answers.
             old.measure(to_majority_ns);
-            return channel.deadline = (now + u64::from(LIVE_BEATS) * BEAT_NS, DIAL_AGAIN.into());
+            channel.set_deadline(now + u64::from(LIVE_BEATS) * BEAT_NS, DIAL_AGAIN);
+            return;
         };
         log_double(&self.log, &channel.address, &text, now);
         refuse(channel, &PeerRefused::told(DOUBLE, text));
     }
 
-    /// Record a peer's answer to a handshake or an echo. Return true if the peer is a copy. Nobody can tell the
-    /// original from the copy, so all its processes are then told to stop.
+    /// Record a peer's answer to a handshake or an echo. Return true if the peer is a copy. Nobody
+    /// can tell the original from the copy, so all its processes are then told to stop.
     pub(super) fn answered(
         &mut self,
         node: &Node,
-        said: &Card,
+        peer_card: &Card,
         address: &str,
         asked_ns: u64,
         now: u64,
     ) -> bool {
-        if !self.copies.answered(said, asked_ns, now) {
+        if !self.copies.answered(peer_card, asked_ns, now) {
             return false;
         }
         let text = format!(
             "{}; both are told to stop, so replace the node",
-            two_processes(said)
+            two_processes(peer_card)
         );
         log_double(&self.log, address, &text, now);
-        let to = said.hello.node_id;
+        let to = peer_card.hello.node_id;
         let order = Message {
             sender: node.settings.node_id,
             to,
@@ -257,13 +281,14 @@ impl Peers {
             body: Body::Reverted,
         };
         for waiting in self
-            .loose
+            .unpaired
             .iter_mut()
             .filter(|channel| channel.is_waiting(to))
         {
             // The peer reads the order only once both of its connections are open.
             waiting.write(|out| frames::encode(out, &order));
-            (waiting.was_refused, waiting.deadline) = (true, (now + HANDSHAKE_NS, text.clone()));
+            waiting.was_refused = true;
+            waiting.set_deadline(now + HANDSHAKE_NS, &text);
         }
         if let Some(pair) = self.pair_of(to) {
             pair.channels[CONTROL].write(|out| frames::encode(out, &order));
@@ -273,7 +298,8 @@ impl Peers {
     }
 }
 
-/// End a pair if its peer now belongs to another cluster, or has become too old. Return whether it goes on.
+/// End a pair if its peer now belongs to another cluster, or has become too old. Return whether it
+/// goes on.
 pub fn check_identity(
     node: &mut Node,
     log: &Logger,

@@ -18,10 +18,13 @@ use crate::settings::values::Address;
 /// The connect timeout for each IP address. It includes the TLS handshake, but not DNS.
 const DIAL_NS: u64 = 1500 * MS;
 /// The shortest and the longest delay between two attempts.
-const RETRY_NS: (u64, u64) = (50 * MS, 500 * MS);
-/// After an attempt or a connection that lasted this long, the delay starts at its minimum again. A wrong MTU
-/// breaks a connection every 2 s, and the longest delay would cause an election each time.
+const RETRY_NS_MIN: u64 = 50 * MS;
+const RETRY_NS_MAX: u64 = 500 * MS;
+/// After an attempt or a connection that lasted this long, the delay starts at its minimum again. A
+/// wrong MTU breaks a connection every 2 s, and the longest delay would cause an election each
+/// time.
 const LASTED_NS: u64 = SECOND;
+/// The delay after either side has refused the other.
 const REFUSED_RETRY_NS: u64 = 2 * SECOND;
 
 enum Phase {
@@ -36,7 +39,8 @@ enum Phase {
 
 /// What a dialer has for its owner.
 pub enum Dialed {
-    /// The control and the bulk connection, and the time by which their TLS handshakes must be done.
+    /// The control and the bulk connection, and the time by which their TLS handshakes must be
+    /// done.
     Streams(Vec<TcpStream>, u64),
     /// An event for the log, and its text.
     Warning(&'static str, String),
@@ -51,10 +55,13 @@ pub struct Dialer {
     phase: Phase,
     /// The addresses that this attempt has yet to try, the next one last.
     untried: Vec<SocketAddr>,
+    /// When the latest attempt began.
     begun_ns: u64,
+    /// The delay after the next failure, which doubles each time.
     pause_ns: u64,
     /// Why the peer was last logged as unreachable.
     logged: String,
+    /// A new reason, which `poll` has yet to return.
     unlogged: Option<String>,
 }
 
@@ -71,7 +78,7 @@ impl Dialer {
             phase: Phase::Pausing(0),
             untried: Vec::new(),
             begun_ns: 0,
-            pause_ns: RETRY_NS.0,
+            pause_ns: RETRY_NS_MIN,
             logged: String::new(),
             unlogged: None,
         })
@@ -105,7 +112,8 @@ impl Dialer {
         }
         if matches!(self.phase, Phase::Pausing(at_ns) if at_ns <= now) {
             self.name.refresh(waker, now);
-            (self.phase, self.begun_ns) = (Phase::Resolving, now);
+            self.phase = Phase::Resolving;
+            self.begun_ns = now;
         }
         match &mut self.phase {
             Phase::Resolving => match self.name.addresses(now)? {
@@ -117,7 +125,8 @@ impl Dialer {
             },
             Phase::Connecting(streams, until_ns) => match are_connected(streams) {
                 Ok(true) => {
-                    let (mut streams, until_ns) = (std::mem::take(streams), *until_ns);
+                    let mut streams = std::mem::take(streams);
+                    let until_ns = *until_ns;
                     streams
                         .iter_mut()
                         .for_each(|stream| _ = registry.deregister(stream));
@@ -135,7 +144,8 @@ impl Dialer {
             .map(|text| Dialed::Warning("peer_unreachable", text))
     }
 
-    /// Dial the next address. If there is none, the attempt has failed, and `why` is the last reason.
+    /// Dial the next address. If there is none, the attempt has failed, and `why` is the last
+    /// reason.
     fn try_next(&mut self, mut why: String, registry: &Registry, numbers: &mut Numbers, now: u64) {
         while let Some(address) = self.untried.pop() {
             self.numbers = [numbers.take(), numbers.take()];
@@ -146,42 +156,49 @@ impl Dialer {
                     .map(|()| stream)
             };
             match self.numbers.iter().map(connect).collect() {
-                Ok(streams) => return self.phase = Phase::Connecting(streams, now + DIAL_NS),
+                Ok(streams) => {
+                    self.phase = Phase::Connecting(streams, now + DIAL_NS);
+                    return;
+                }
                 Err(error) => why = explain(&error),
             }
         }
         self.ended(Some(why), false, now);
     }
 
-    /// Whether this is one of the connections that were last handed over, and `ended` has yet to be called.
+    /// Whether this is one of the connections that were last handed over, and `ended` has yet to be
+    /// called.
     pub fn awaits(&self, number: u32) -> bool {
         matches!(self.phase, Phase::Connected) && self.numbers.contains(&number)
     }
 
-    /// Record that the peer is connected, so that its next failure is logged whatever the last one was.
+    /// Record that the peer is connected, so that its next failure is logged whatever the last one
+    /// was.
     pub fn reached(&mut self) {
         self.logged.clear();
     }
 
-    /// Record that the attempt is over, with the reason if the peer wasn't reached, and plan the next one.
+    /// Record that the attempt is over, with the reason if the peer wasn't reached, and plan the
+    /// next one.
     pub fn ended(&mut self, why: Option<String>, was_refused: bool, now: u64) {
         if let Some(why) = why.filter(|why| *why != self.logged) {
-            self.logged.clone_from(self.unlogged.insert(why));
+            self.logged.clone_from(&why);
+            self.unlogged = Some(why);
         }
         if now - self.begun_ns > LASTED_NS {
-            self.pause_ns = RETRY_NS.0;
+            self.pause_ns = RETRY_NS_MIN;
         }
-        self.phase = Phase::Pausing(
-            now + if was_refused {
-                REFUSED_RETRY_NS
-            } else {
-                self.pause_ns
-            },
-        );
-        self.pause_ns = RETRY_NS.1.min(2 * self.pause_ns);
+        let pause_ns = if was_refused {
+            REFUSED_RETRY_NS
+        } else {
+            self.pause_ns
+        };
+        self.phase = Phase::Pausing(now + pause_ns);
+        self.pause_ns = RETRY_NS_MAX.min(2 * self.pause_ns);
     }
 
-    /// Record that a TLS handshake got no answer, so that the name's other addresses get their turn.
+    /// Record that a TLS handshake got no answer, so that the name's other addresses get their
+    /// turn.
     pub fn timed_out(&mut self, registry: &Registry, numbers: &mut Numbers, now: u64) {
         self.try_next("no answer".into(), registry, numbers, now);
     }

@@ -1,8 +1,13 @@
 //! Connects the nodes of a cluster, with two connections for each pair of nodes.
 //!
-//! The node in the lower slot opens both. The control connection carries votes, heartbeats and replies, and
-//! the bulk connection carries entries and snapshots, so heartbeats never queue behind a file. If either
-//! ends, both are opened again. A connection that must end is only marked, and `sweep` then drops it.
+//! The node in the lower slot opens both. The control connection carries votes, heartbeats and
+//! replies, and the bulk connection carries entries and snapshots, so heartbeats never queue behind
+//! a file. If either ends, both are opened again. A connection that must end is only marked, and
+//! `sweep` then drops it.
+//!
+//! In the handshake, each side proves that it knows the cluster secret, and sends its *card*: its
+//! node id, slot, cluster id and capabilities. Raft hears from a peer only once both connections
+//! are authenticated and form a `Pair`. Messages for a peer without a pair are dropped.
 
 mod admission;
 mod channel;
@@ -32,11 +37,11 @@ use ticketing_node::raft::messages::Message;
 use ticketing_node::storage::reader::Reader;
 use ticketing_table::table::MS;
 
-use self::admission::{check_identity, give_up};
-use self::channel::{Channel, Trouble, HANDSHAKE_NS};
+use self::admission::{check_identity, close_with_error};
+use self::channel::{Channel, ChannelError, HANDSHAKE_NS};
 use self::dialer::Dialer;
 pub use self::outbox::Unreadable;
-use self::pair::{News, Pair, BULK, CONTROL};
+use self::pair::{Pair, Received, BULK, CONTROL};
 pub use self::relays::Arrival;
 use self::relays::Relays;
 use crate::driver::os::listener::Listener;
@@ -50,7 +55,8 @@ use crate::settings::values::Address;
 
 type Node = ClusterNode<Socket>;
 
-/// If nothing has been sent on a connection for this long, a ping is sent.
+/// The interval of the transport's own timer, which has nothing to do with Raft's heartbeats. Each
+/// *beat* measures the round trips, pings idle connections and closes silent ones.
 const BEAT_NS: u64 = 500 * MS;
 /// How long a refused secret is remembered. The refused node tries again within this time.
 const SECRETS_DIFFER_NS: u64 = 6_000 * MS;
@@ -70,7 +76,7 @@ impl Numbers {
 }
 
 /// What the connections need from the rest of the server.
-pub struct Plumbing {
+pub struct PeerIo {
     pub registry: Registry,
     pub waker: Arc<Waker>,
     pub reader: Reader,
@@ -85,31 +91,40 @@ pub struct Peers {
     pub unreadable: Option<Unreadable>,
     /// The address of this node's console, or nothing.
     pub own_console: String,
-    /// See `Card::protection`.
+    /// How this node authenticates its clients, as a `PROTECTION_*` constant. A relay needs the
+    /// same at both ends, and 0 rules relays out.
     pub protection: u8,
     pub relays: Relays,
+    /// Each slot's address for other nodes.
     addresses: Vec<Address>,
     slot: u8,
     slots: u8,
+    /// A random id of this process, by which peers tell it from another with the same node id.
     run: u64,
     /// This node authenticates with the first secret.
     secrets: Vec<Vec<u8>>,
+    /// The configurations for accepting and for dialling.
     tls: Option<(Arc<Configs>, Arc<ClientConfig>)>,
     listeners: Vec<Listener>,
     dialers: Vec<Dialer>,
     /// The connections that aren't part of a pair, the oldest first.
-    loose: Vec<Channel>,
+    unpaired: Vec<Channel>,
+    /// The connected peers, by slot.
     pairs: BTreeMap<u8, Pair>,
     /// The slots whose nodes have been connected at any time since `started_ns`.
     met_slots: BTreeSet<u8>,
     started_ns: u64,
+    /// Detects two processes that run on copies of one data directory, and so could vote twice.
     copies: Copies,
     secrets_differ_until_ns: u64,
     /// For each slot, the last process that may serve version 3 clients.
     warned_runs: BTreeMap<u8, u64>,
-    /// The cluster id and `is_empty` that the peers know.
-    announced: (Vec<u8>, bool),
+    /// This node's cluster id as the peers know it. It is empty until the node has a cluster.
+    announced_cluster_id: Vec<u8>,
+    /// Whether the peers were last told that this node's log is empty.
+    announced_is_empty: bool,
     numbers: Numbers,
+    /// When the next beat is due.
     beat_ns: u64,
     registry: Registry,
     waker: Arc<Waker>,
@@ -137,17 +152,18 @@ fn event(
 }
 
 impl Peers {
-    /// Accept connections on `listeners`, and dial all nodes in higher slots from the first turn on.
+    /// Accept connections on `listeners`, and dial all nodes in higher slots from the first turn
+    /// on.
     pub fn new(
         node: &Node,
         settings: &ClusterSettings,
         mut listeners: Vec<Listener>,
-        Plumbing {
+        PeerIo {
             registry,
             waker,
             reader,
             reading,
-        }: Plumbing,
+        }: PeerIo,
         log: Logger,
     ) -> std::io::Result<Self> {
         for listener in &mut listeners {
@@ -157,12 +173,10 @@ impl Peers {
                 Interest::READABLE,
             )?;
         }
-        let (own, higher) = (
-            node.hello(),
-            (0..)
-                .zip(&settings.peers)
-                .filter(|(slot, _)| *slot > settings.slot),
-        );
+        let own = node.hello();
+        let higher = (0..)
+            .zip(&settings.peers)
+            .filter(|(slot, _)| *slot > settings.slot);
         let mut peers = Peers {
             snapshots: Vec::new(),
             unreadable: None,
@@ -179,14 +193,15 @@ impl Peers {
             dialers: higher
                 .map(|(slot, address)| Dialer::new(slot, address))
                 .collect::<Result<_, _>>()?,
-            loose: Vec::new(),
+            unpaired: Vec::new(),
             pairs: BTreeMap::new(),
             met_slots: BTreeSet::new(),
             started_ns: clock_ns(),
             copies: Copies::default(),
             secrets_differ_until_ns: 0,
             warned_runs: BTreeMap::new(),
-            announced: (own.cluster_id, own.is_empty),
+            announced_cluster_id: own.cluster_id,
+            announced_is_empty: own.is_empty,
             numbers: Numbers(LISTENERS),
             beat_ns: clock_ns() + BEAT_NS,
             registry,
@@ -199,15 +214,17 @@ impl Peers {
         Ok(peers)
     }
 
-    /// Use other secrets, and close the connections of removed ones. Return whether any was removed.
+    /// Use other secrets, and close the connections of removed ones. Return whether any was
+    /// removed.
     pub fn use_secrets(&mut self, secrets: &[Secret]) -> bool {
         let old = std::mem::replace(
             &mut self.secrets,
             secrets.iter().map(|secret| secret.value.clone()).collect(),
         );
+        // A cluster without a secret uses the empty one.
         self.secrets.resize(secrets.len().max(1), Vec::new());
         let all = self
-            .loose
+            .unpaired
             .iter_mut()
             .chain(self.pairs.values_mut().flat_map(|pair| &mut pair.channels));
         for channel in all.filter(|channel| channel.handshake.relies_on_other_than(&self.secrets)) {
@@ -349,7 +366,7 @@ impl Peers {
         self.pairs
             .values_mut()
             .flat_map(|pair| &mut pair.channels)
-            .chain(&mut self.loose)
+            .chain(&mut self.unpaired)
     }
 
     pub fn on_event(&mut self, number: u32, event: &Event) {
@@ -365,9 +382,9 @@ impl Peers {
 
     /// Keep the time in which the server couldn't run from counting against its peers.
     pub fn discount_stall(&mut self, stall_ns: u64) {
-        self.loose
+        self.unpaired
             .iter_mut()
-            .for_each(|channel| channel.deadline.0 += stall_ns);
+            .for_each(|channel| channel.deadline_ns += stall_ns);
         self.dialers
             .iter_mut()
             .for_each(|dialer| dialer.discount_stall(stall_ns));
@@ -379,13 +396,13 @@ impl Peers {
             self.read_pair(node, slot, end, buffer);
         }
         let ready = Vec::from_iter(
-            self.loose
+            self.unpaired
                 .iter()
-                .filter(|it| it.has_input())
-                .map(|it| it.number),
+                .filter(|channel| channel.has_input())
+                .map(|channel| channel.number),
         );
         for number in ready {
-            self.read_loose(node, number, buffer);
+            self.read_unpaired(node, number, buffer);
         }
         self.sweep(node, clock_ns());
     }
@@ -400,109 +417,114 @@ impl Peers {
                 return;
             };
             let result = pair.channels[end].read(buffer);
-            // A follower's promise to its leader runs from this time, so it must not lie before the read.
+            // After a heartbeat, a follower refuses votes for a time that the leader lease relies
+            // on. That time must not begin before the heartbeat was sent, so read the clock after
+            // the socket.
             let now = clock_ns();
-            result.unwrap_or_else(|trouble| {
-                give_up(node, &self.log, &mut pair.channels[end], trouble, now)
+            result.unwrap_or_else(|error| {
+                close_with_error(node, &self.log, &mut pair.channels[end], error, now)
             });
-            self.take_news(node, slot, end, now);
+            self.handle_frames(node, slot, end, now);
         }
     }
 
     /// Handle the complete frames of one connection of a pair.
-    fn take_news(&mut self, node: &mut Node, slot: u8, end: usize, now: u64) {
+    fn handle_frames(&mut self, node: &mut Node, slot: u8, end: usize, now: u64) {
         while let Some(pair) = self.pairs.get_mut(&slot) {
             let node_id = pair.card.hello.node_id;
-            match pair.next_news(end, now) {
-                Err(trouble) => {
-                    return give_up(node, &self.log, &mut pair.channels[end], trouble, now)
+            match pair.next_received(end, now) {
+                Err(error) => {
+                    return close_with_error(node, &self.log, &mut pair.channels[end], error, now)
                 }
                 Ok(None) => {
                     if end == BULK && pair.channels[BULK].reader.is_inside_frame() {
                         node.receiving(node_id);
                     }
-                    return pair.channels[end].see_end();
+                    return pair.channels[end].close_if_ended();
                 }
-                Ok(Some(News::Raft(message))) => node.step(&message, now),
-                Ok(Some(News::Found(found))) => node.found(found, now),
-                Ok(Some(News::Receiving)) => node.receiving(node_id),
-                Ok(Some(News::Snapshot(message, file))) => {
+                Ok(Some(Received::Raft(message))) => node.step(&message, now),
+                Ok(Some(Received::Found(found))) => node.found(found, now),
+                Ok(Some(Received::Receiving)) => node.receiving(node_id),
+                Ok(Some(Received::Snapshot(message, file))) => {
                     node.receiving(node_id);
                     self.snapshots.push((message, file));
                 }
-                Ok(Some(News::Identity)) => {
+                Ok(Some(Received::Identity)) => {
                     let own = card(node, self.run, ANY_SLOT);
                     if check_identity(node, &self.log, &own, pair, now) {
                         node.peer_up(&pair.card.hello, now);
                     }
                 }
-                Ok(Some(News::Answered(asked_ns))) => {
-                    let (said, address) = (pair.card.clone(), pair.address().to_owned());
+                Ok(Some(Received::Answered(asked_ns))) => {
+                    let peer_card = pair.card.clone();
+                    let address = pair.address().to_owned();
                     let lately_ns = self
                         .pairs
                         .values()
                         .filter_map(|pair| pair.round_trip.lately_ns());
                     node.measured(of_majority(lately_ns.collect(), self.slots()));
-                    self.answered(node, &said, &address, asked_ns, now);
+                    self.answered(node, &peer_card, &address, asked_ns, now);
                 }
             }
         }
     }
 
-    fn read_loose(&mut self, node: &mut Node, number: u32, buffer: &mut [u8]) {
-        let Some(place) = self
-            .loose
+    fn read_unpaired(&mut self, node: &mut Node, number: u32, buffer: &mut [u8]) {
+        let Some(position) = self
+            .unpaired
             .iter()
-            .position(|it| it.number == number && it.has_input())
+            .position(|channel| channel.number == number && channel.has_input())
         else {
             return;
         };
-        let channel = &mut self.loose[place];
-        let was_securing = channel.socket.is_securing();
-        let (result, now) = (channel.read(buffer), clock_ns());
-        if was_securing && !channel.socket.is_securing() {
-            channel.deadline.0 = now + HANDSHAKE_NS;
+        let channel = &mut self.unpaired[position];
+        let was_in_tls_handshake = channel.socket.is_in_tls_handshake();
+        let result = channel.read(buffer);
+        let now = clock_ns();
+        if was_in_tls_handshake && !channel.socket.is_in_tls_handshake() {
+            channel.deadline_ns = now + HANDSHAKE_NS;
         }
         match result.and_then(|()| channel.greet()) {
-            Ok(true) => self.authenticated(node, place, now),
+            Ok(true) => self.authenticated(node, position, now),
             Ok(false) => {}
-            Err(trouble) => {
-                if matches!(&trouble, Trouble::Refused(refused) if refused.text.ends_with(SECRETS_DIFFER))
-                {
-                    self.secrets_differ_until_ns = now + SECRETS_DIFFER_NS;
+            Err(error) => {
+                if let ChannelError::Refused(refused) = &error {
+                    if refused.text.ends_with(SECRETS_DIFFER) {
+                        self.secrets_differ_until_ns = now + SECRETS_DIFFER_NS;
+                    }
                 }
-                give_up(node, &self.log, channel, trouble, now);
+                close_with_error(node, &self.log, channel, error, now);
             }
         }
-        self.loose
+        self.unpaired
             .iter_mut()
-            .filter(|it| it.number == number)
-            .for_each(Channel::see_end);
+            .filter(|channel| channel.number == number)
+            .for_each(Channel::close_if_ended);
     }
 
     /// Do what is due after the node's turn. Return when the next turn is due.
     pub fn after_turn(&mut self, node: &mut Node, now: u64) -> u64 {
-        if self.announced.0.is_empty() {
+        if self.announced_cluster_id.is_empty() {
             self.announce_identity(node, now);
         }
         if now >= self.beat_ns {
             self.beat(now);
         }
         self.pairs.values_mut().for_each(Pair::send_bulk);
-        self.loose
+        self.unpaired
             .iter_mut()
-            .filter(|channel| channel.deadline.0 <= now)
+            .filter(|channel| channel.deadline_ns <= now)
             .for_each(Channel::time_out);
-        let has_news = self.sweep(node, now);
+        let has_lost_peer = self.sweep(node, now);
         self.accept(node, now);
         self.dial(node, now);
         for channel in self
             .pairs
             .values_mut()
             .flat_map(|pair| &mut pair.channels)
-            .chain(&mut self.loose)
+            .chain(&mut self.unpaired)
         {
-            channel.socket.await_room(
+            channel.socket.await_writable(
                 &self.registry,
                 Source::Peer(channel.number).into(),
                 channel.is_full,
@@ -510,29 +532,30 @@ impl Peers {
         }
         let is_busy = self.pairs.values().any(Pair::is_busy)
             || self
-                .loose
+                .unpaired
                 .iter()
                 .any(|channel| channel.has_input() || channel.ended.is_some())
             || self.listeners.iter().any(|listener| listener.is_ready);
         let timers = self
-            .loose
+            .unpaired
             .iter()
-            .map(|it| it.deadline.0)
-            .chain(self.dialers.iter().map(|it| it.due_ns(now)));
-        timers.fold(
-            if has_news || is_busy {
-                now
-            } else {
-                self.beat_ns
-            },
-            u64::min,
-        )
+            .map(|channel| channel.deadline_ns)
+            .chain(self.dialers.iter().map(|dialer| dialer.due_ns(now)));
+        let latest_ns = if has_lost_peer || is_busy {
+            now
+        } else {
+            self.beat_ns
+        };
+        timers.fold(latest_ns, u64::min)
     }
 
     fn announce_identity(&mut self, node: &mut Node, now: u64) {
         let own = card(node, self.run, ANY_SLOT);
-        let identity = (own.hello.cluster_id.clone(), own.hello.is_empty);
-        if std::mem::replace(&mut self.announced, identity) != self.announced {
+        if self.announced_cluster_id != own.hello.cluster_id
+            || self.announced_is_empty != own.hello.is_empty
+        {
+            self.announced_cluster_id.clone_from(&own.hello.cluster_id);
+            self.announced_is_empty = own.hello.is_empty;
             for pair in self.pairs.values_mut() {
                 if check_identity(node, &self.log, &own, pair, now) {
                     pair.send_identity(&own.hello);

@@ -25,12 +25,15 @@ type Answer = Result<Vec<SocketAddr>, String>;
 pub struct PeerName {
     pub host: String,
     port: u16,
+    /// The last successful answer.
     known: Vec<SocketAddr>,
+    /// Why a look-up last failed, or empty if none has.
     failure: String,
     /// Each name has its own thread, because a look-up may hang. An IP address needs none.
     resolver: Option<Worker>,
     /// The look-up in progress, and when it began.
     running: Option<(Task<Answer>, u64)>,
+    /// The warnings since the last quick and successful look-up.
     warned: BTreeSet<String>,
 }
 
@@ -57,7 +60,8 @@ impl PeerName {
         }
     }
 
-    /// Return the addresses to dial, or why there are none. Return None if it is better to wait for the look-up.
+    /// Return the addresses to dial, or why there are none. Return None if it is better to wait for
+    /// the look-up.
     pub fn addresses(&self, now: u64) -> Option<Answer> {
         match &self.running {
             Some((_, begun_ns)) if self.known.is_empty() || now < begun_ns + FRESH_NS => None,
@@ -87,8 +91,11 @@ impl PeerName {
     /// Take the answer if it has come. Return a problem with DNS that hasn't been logged yet.
     pub fn poll(&mut self, now: u64) -> Option<String> {
         let (task, begun_ns) = self.running.as_ref()?;
-        let (answer, is_slow) = (task.result(), now >= begun_ns + SLOW_NS);
-        self.running.take_if(|_| answer.is_some());
+        let answer = task.result();
+        let is_slow = now >= begun_ns + SLOW_NS;
+        if answer.is_some() {
+            self.running = None;
+        }
         let warning = match answer {
             None if is_slow => format!(
                 "the DNS look-up of {} is taking over 1 s; check the name servers",
@@ -97,7 +104,9 @@ impl PeerName {
             None => return None,
             Some(Ok(found)) => {
                 self.known = found;
-                self.warned.retain(|_| is_slow);
+                if !is_slow {
+                    self.warned.clear();
+                }
                 return None;
             }
             Some(Err(why)) => {
@@ -105,8 +114,8 @@ impl PeerName {
                 let last = self
                     .known
                     .iter()
-                    .map(|it| it.ip().to_string())
-                    .reduce(|all, it| all + ", " + &it)?;
+                    .map(|address| address.ip().to_string())
+                    .reduce(|all, ip| all + ", " + &ip)?;
                 format!("{}; using the last answer, {last}", self.failure)
             }
         };

@@ -23,24 +23,22 @@ const ACCEPTS_PER_TURN: usize = 16;
 
 impl Peers {
     pub(super) fn accept(&mut self, node: &Node, now: u64) {
-        for place in 0..self.listeners.len() {
+        for position in 0..self.listeners.len() {
             for _ in 0..ACCEPTS_PER_TURN {
-                match self.listeners[place].accept() {
+                match self.listeners[position].accept() {
                     Ok(None) => break,
                     Ok(Some(accepted)) => {
-                        self.make_room(if accepted.fits {
+                        self.evict(if accepted.fits {
                             HANDSHAKES_MAX
                         } else {
                             share(KEPT_FOR_HANDSHAKES)
                         });
                         let socket = Socket::new(
                             accepted.stream,
-                            self.tls.as_ref().map(|tls| tls.0.clone()),
+                            self.tls.as_ref().map(|(accepting, _)| accepting.clone()),
                         );
-                        let (number, handshake) = (
-                            self.numbers.take(),
-                            self.handshake(node, CHANNEL_CONTROL, 0, ANY_SLOT),
-                        );
+                        let number = self.numbers.take();
+                        let handshake = self.handshake(node, CHANNEL_CONTROL, 0, ANY_SLOT);
                         self.open(Channel::new(number, socket, handshake, accepted.peer, now));
                     }
                     Err(error) => {
@@ -57,26 +55,34 @@ impl Peers {
         }
     }
 
-    /// Drop connections until fewer than `most` wait to be admitted. A peer speaks at once, so silent ones go first.
-    fn make_room(&mut self, most: usize) {
-        let is_unadmitted = |it: &Channel| !it.is_half && !it.handshake.is_dialer();
-        for _ in most..=self.loose.iter().filter(|it| is_unadmitted(it)).count() {
+    /// Drop connections until fewer than `most` wait to be admitted. A peer speaks at once, so
+    /// silent ones go first.
+    fn evict(&mut self, most: usize) {
+        let is_unadmitted =
+            |channel: &Channel| !channel.awaits_partner && !channel.handshake.is_dialer();
+        let unadmitted = self
+            .unpaired
+            .iter()
+            .filter(|channel| is_unadmitted(channel))
+            .count();
+        for _ in most..=unadmitted {
             let silent = self
-                .loose
+                .unpaired
                 .iter()
-                .position(|it| is_unadmitted(it) && !it.socket.has_spoken());
-            if let Some(place) = silent.or_else(|| self.loose.iter().position(is_unadmitted)) {
-                self.loose.remove(place);
+                .position(|channel| is_unadmitted(channel) && !channel.socket.has_spoken());
+            if let Some(position) = silent.or_else(|| self.unpaired.iter().position(is_unadmitted))
+            {
+                self.unpaired.remove(position);
             }
         }
     }
 
     pub(super) fn dial(&mut self, node: &Node, now: u64) {
-        for place in 0..self.dialers.len() {
+        for position in 0..self.dialers.len() {
             while let Some(dialed) =
-                self.dialers[place].poll(&self.registry, &self.waker, &mut self.numbers, now)
+                self.dialers[position].poll(&self.registry, &self.waker, &mut self.numbers, now)
             {
-                let Dialer { slot, address, .. } = &self.dialers[place];
+                let Dialer { slot, address, .. } = &self.dialers[position];
                 match dialed {
                     Dialed::Warning(name, text) => event(
                         &self.log,
@@ -88,8 +94,8 @@ impl Peers {
                         now,
                     ),
                     Dialed::Streams(streams, until_ns) => {
-                        if let Err(why) = self.open_dialed(node, place, streams, until_ns, now) {
-                            self.dialers[place].ended(Some(why), true, now);
+                        if let Err(why) = self.open_dialed(node, position, streams, until_ns, now) {
+                            self.dialers[position].ended(Some(why), true, now);
                         }
                     }
                 }
@@ -100,7 +106,7 @@ impl Peers {
     fn open_dialed(
         &mut self,
         node: &Node,
-        place: usize,
+        position: usize,
         streams: Vec<mio::net::TcpStream>,
         until_ns: u64,
         now: u64,
@@ -113,18 +119,16 @@ impl Peers {
                 name,
                 numbers,
                 ..
-            } = &self.dialers[place];
+            } = &self.dialers[position];
             let tls = self
                 .tls
                 .as_ref()
-                .map(|tls| (tls.1.clone(), name.host.as_str()));
-            let (socket, handshake) = (
-                Socket::dialed(Box::new(stream), tls)?,
-                self.handshake(node, end as u8, pair, *slot),
-            );
+                .map(|(_, dialing)| (dialing.clone(), name.host.as_str()));
+            let socket = Socket::dialed(Box::new(stream), tls)?;
+            let handshake = self.handshake(node, end as u8, pair, *slot);
             let mut channel = Channel::new(numbers[end], socket, handshake, address.clone(), now);
-            if channel.socket.is_securing() {
-                channel.deadline.0 = until_ns;
+            if channel.socket.is_in_tls_handshake() {
+                channel.deadline_ns = until_ns;
             }
             self.open(channel);
         }
@@ -162,7 +166,7 @@ impl Peers {
             .socket
             .register(&self.registry, Source::Peer(channel.number).into());
         channel.flush();
-        self.loose.push(channel);
+        self.unpaired.push(channel);
     }
 
     /// Drop the connections that have ended. Return whether the node has lost a peer.
@@ -176,12 +180,12 @@ impl Peers {
             let pair = self.pairs.remove(&slot).expect("the pair that was found");
             self.pair_ended(node, pair, now);
         }
-        while let Some(place) = self
-            .loose
+        while let Some(position) = self
+            .unpaired
             .iter()
             .position(|channel| channel.ended.is_some())
         {
-            let channel = self.loose.remove(place);
+            let channel = self.unpaired.remove(position);
             let is_logged = !channel.handshake.is_dialer() && channel.socket.has_spoken();
             if let Some(why) = channel.tls_failure.as_ref().filter(|_| is_logged) {
                 event(
@@ -214,18 +218,19 @@ impl Peers {
         node.peer_down(node_id);
         self.relays.peer_down(slot);
         self.unreadable = pair.unreadable.take().or(self.unreadable.take());
-        self.loose
+        self.unpaired
             .iter_mut()
-            .filter(|it| it.is_waiting(node_id))
+            .filter(|channel| channel.is_waiting(node_id))
             .for_each(|waiting| waiting.close(DIAL_AGAIN));
         self.dial_again(
             &pair.channels[CONTROL],
-            pair.channels.iter().any(|it| it.was_refused),
+            pair.channels.iter().any(|channel| channel.was_refused),
             now,
         );
     }
 
-    /// If this node has dialled a connection that has ended, close the other one, and plan the next attempt.
+    /// If this node has dialled a connection that has ended, close the other one, and plan the next
+    /// attempt.
     fn dial_again(&mut self, ended: &Channel, mut was_refused: bool, now: u64) {
         let Some(dialer) = self
             .dialers
@@ -235,14 +240,14 @@ impl Peers {
             return;
         };
         for other in self
-            .loose
+            .unpaired
             .iter_mut()
             .filter(|other| dialer.numbers.contains(&other.number))
         {
             was_refused |= other.was_refused;
             other.close("the other connection of the pair ended");
         }
-        if ended.socket.is_securing() && ended.deadline.0 <= now {
+        if ended.socket.is_in_tls_handshake() && ended.deadline_ns <= now {
             return dialer.timed_out(&self.registry, &mut self.numbers, now);
         }
         let why = ended

@@ -1,7 +1,7 @@
 //! What waits for room on the bulk connection to a peer: entries, and the file of a snapshot.
 //!
-//! Frames are encoded only while there is room, and payloads that the log has evicted are read from the disk only when
-//! their turn has come. A follower that lags therefore costs little memory.
+//! Frames are encoded only while there is room, and payloads that the log has evicted are read from
+//! the disk only when their turn has come. A follower that lags therefore costs little memory.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -20,7 +20,8 @@ use super::channel::Channel;
 use crate::driver::os::threads::{Task, Worker};
 
 const CHUNK_BYTES: usize = 64 << 10;
-/// The most frames that one call sends, so that a fast peer can't keep the event loop from its other work.
+/// The most frames that one call sends, so that a fast peer can't keep the event loop from its
+/// other work.
 const FRAMES_PER_CALL: usize = 16;
 /// What an `Append` counts for apart from its entries.
 const MESSAGE_BYTES: usize = 64;
@@ -30,11 +31,15 @@ struct Upload {
     term: u64,
     snapshot: Snapshot,
     file: File,
+    /// How many bytes of the file have been sent.
     at: usize,
 }
 
-/// Says that the entries from this index on can't be read, and why.
-pub struct Unreadable(pub u64, pub io::Error);
+/// Says that the entries from the index `first` on can't be read, and why.
+pub struct Unreadable {
+    pub first: u64,
+    pub error: io::Error,
+}
 
 pub struct Outbox {
     appends: VecDeque<Message>,
@@ -144,7 +149,7 @@ impl Outbox {
             let read = move || {
                 reader
                     .read_entries(first, last, usize::MAX)
-                    .map_err(|error| Unreadable(first, error))
+                    .map_err(|error| Unreadable { first, error })
             };
             self.worker.task(&self.waker, read)
         });
@@ -159,7 +164,8 @@ impl Outbox {
         {
             if (read.index, read.term) != (entry.index, entry.term) {
                 let text = format!("entry {} is no longer in the log", entry.index);
-                return Err(Unreadable(first, io::Error::new(ErrorKind::NotFound, text)));
+                let error = io::Error::new(ErrorKind::NotFound, text);
+                return Err(Unreadable { first, error });
             }
             entry.payload = read.payload;
         }

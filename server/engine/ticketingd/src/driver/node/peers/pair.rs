@@ -8,18 +8,20 @@ use ticketing_node::peers::messages::{make_readable, Found, PeerHello};
 use ticketing_node::peers::round_trips::RoundTrip;
 use ticketing_node::raft::messages::{Body, Message};
 
-use super::channel::{Channel, Trouble};
+use super::channel::{Channel, ChannelError};
 use super::outbox::{Outbox, Unreadable};
 use crate::driver::os::system::{clock_ns, unix_ms};
 
 pub const CONTROL: usize = CHANNEL_CONTROL as usize;
 pub const BULK: usize = CHANNEL_BULK as usize;
-/// A peer has stopped reading if more than this is unsent. Raft never has so much in flight.
+/// A peer has stopped reading if more than this is unsent on its control or its bulk connection.
+/// Raft never has so much in flight.
 const UNSENT_BYTES_MAX: [usize; 2] = [1 << 20, 16 << 20];
 
 /// What a peer has sent that concerns more than its connections.
-pub enum News {
+pub enum Received {
     Raft(Message),
+    /// The message that bootstraps a new cluster.
     Found(Found),
     /// A part of its entries or its snapshot.
     Receiving,
@@ -34,11 +36,13 @@ pub enum News {
 /// A snapshot that is being received.
 struct Incoming {
     message: Message,
+    /// The announced size of the whole file, in bytes.
     size: u64,
     file: Vec<u8>,
 }
 
 pub struct Pair {
+    /// Indexed by `CONTROL` and `BULK`.
     pub channels: [Channel; 2],
     /// The peer's card, with its later corrections.
     pub card: Card,
@@ -143,11 +147,10 @@ impl Pair {
 
     /// Continue to send entries and the snapshot.
     pub fn send_bulk(&mut self) {
-        if let Some(Err(unreadable)) = self
-            .ended()
-            .is_none()
-            .then(|| self.outbox.send(&mut self.channels[BULK]))
-        {
+        if self.ended().is_some() {
+            return;
+        }
+        if let Err(unreadable) = self.outbox.send(&mut self.channels[BULK]) {
             // After reconnecting, the peer gets the snapshot that has replaced them.
             self.end("the entries that it needs aren't available");
             self.unreadable = Some(unreadable);
@@ -177,12 +180,16 @@ impl Pair {
 
     // Receiving
 
-    /// Handle the frames that have arrived on one connection, until one of them has news.
-    pub fn next_news(&mut self, end: usize, now: u64) -> Result<Option<News>, Trouble> {
+    /// Handle the frames that have arrived on one connection, until one concerns the caller.
+    pub fn next_received(
+        &mut self,
+        end: usize,
+        now: u64,
+    ) -> Result<Option<Received>, ChannelError> {
         let mut reader = std::mem::take(&mut self.channels[end].reader);
-        let mut news = None;
-        while news.is_none() && self.ended().is_none() {
-            news = if !self.channels[end].early.is_empty() {
+        let mut received = None;
+        while received.is_none() && self.ended().is_none() {
+            received = if !self.channels[end].early.is_empty() {
                 let (kind, body) = self.channels[end].early.remove(0);
                 self.receive(Frame { kind, body: &body }, now)?
             } else if let Some(frame) = reader.next_frame()? {
@@ -192,20 +199,20 @@ impl Pair {
             };
         }
         self.channels[end].reader = reader;
-        Ok(news)
+        Ok(received)
     }
 
-    fn receive(&mut self, frame: Frame, now: u64) -> Result<Option<News>, Trouble> {
+    fn receive(&mut self, frame: Frame, now: u64) -> Result<Option<Received>, ChannelError> {
         let own_id = self.channels[CONTROL].handshake.own.hello.node_id;
         Ok(match (frame.kind, frame.body) {
             (FRAME_PING, []) => None,
-            (FRAME_REFUSED, body) => return Err(Trouble::Refused(PeerRefused::by_peer(body))),
+            (FRAME_REFUSED, body) => return Err(ChannelError::Refused(PeerRefused::by_peer(body))),
             (FRAME_CHUNK, body) => self.on_chunk(body)?,
             (FRAME_IDENTITY, []) => return Err(BadFrame("an identity is empty".into()).into()),
             (FRAME_IDENTITY, [is_empty, cluster_id @ ..]) => {
-                (self.card.hello.is_empty, self.card.hello.cluster_id) =
-                    (*is_empty != 0, cluster_id.into());
-                Some(News::Identity)
+                self.card.hello.is_empty = *is_empty != 0;
+                self.card.hello.cluster_id = cluster_id.into();
+                Some(Received::Identity)
             }
             (FRAME_CLOCK, body) if body.len() == CLOCK_HEAD_BYTES => {
                 let theirs = i64::from_be_bytes(body.try_into().expect("the size of a clock"));
@@ -216,11 +223,11 @@ impl Pair {
                 self.end_if_unread();
                 self.channels[CONTROL]
                     .write(|out| self.round_trip.receive(frame, out, now))?
-                    .map(News::Answered)
+                    .map(Received::Answered)
             }
             _ => match frames::decode(frame, self.card.hello.node_id, own_id)? {
-                Decoded::Raft(message) => Some(News::Raft(message)),
-                Decoded::Found(found) => Some(News::Found(found)),
+                Decoded::Raft(message) => Some(Received::Raft(message)),
+                Decoded::Found(found) => Some(Received::Found(found)),
                 Decoded::Incoming(message, size) => {
                     self.incoming = Some(Incoming {
                         message,
@@ -233,7 +240,7 @@ impl Pair {
         })
     }
 
-    fn on_chunk(&mut self, body: &[u8]) -> Result<Option<News>, BadFrame> {
+    fn on_chunk(&mut self, body: &[u8]) -> Result<Option<Received>, BadFrame> {
         let Some(Incoming { size, file, .. }) = &mut self.incoming else {
             return Ok(None);
         };
@@ -241,9 +248,11 @@ impl Pair {
         if file.len() as u64 > *size {
             return Err(BadFrame("a file is longer than announced".into()));
         }
-        let whole = self.incoming.take_if(|it| it.file.len() as u64 == it.size);
-        Ok(Some(whole.map_or(News::Receiving, |it| {
-            News::Snapshot(it.message, it.file.into())
+        let whole = self
+            .incoming
+            .take_if(|incoming| incoming.file.len() as u64 == incoming.size);
+        Ok(Some(whole.map_or(Received::Receiving, |incoming| {
+            Received::Snapshot(incoming.message, incoming.file.into())
         })))
     }
 }

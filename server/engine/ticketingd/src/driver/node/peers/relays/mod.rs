@@ -1,7 +1,7 @@
 //! Opens a follower's relays, and turns those of other nodes into the leader's clients.
 //!
-//! A relay is one connection to the leader's peer port. After the peer handshake, the leader treats it as a
-//! client's socket, so the greeting, the proofs and all limits are the leader's own.
+//! A relay is one connection to the leader's peer port. After the peer handshake, the leader treats
+//! it as a client's socket, so the greeting, the proofs and all limits are the leader's own.
 
 mod pipe;
 mod pipes;
@@ -23,7 +23,7 @@ use ticketing_table::table::MS;
 
 use self::pipe::{Pipe, CLIENT, LEADER};
 use self::pipes::Pipes;
-use super::channel::{Channel, Trouble};
+use super::channel::{Channel, ChannelError};
 use super::dialer::are_connected;
 use super::names::PeerName;
 use super::pair::CONTROL;
@@ -51,8 +51,10 @@ pub enum Arrival {
 }
 
 enum Step {
+    /// For the leader's address, or to be among the first `DIALS_MAX`.
     Waiting,
     Connecting(TcpStream),
+    /// The peer handshake is running, after which the leader greets the client.
     Greeting(Box<Channel>),
 }
 
@@ -60,9 +62,12 @@ enum Step {
 struct Dial {
     number: u32,
     client: Accepted,
+    /// The leader's slot.
     slot: u8,
     step: Step,
+    /// When the dial fails.
     until_ns: u64,
+    /// How long the relay may last once it is open.
     lifetime_ns: u64,
 }
 
@@ -79,6 +84,7 @@ pub struct Relays {
     names: BTreeMap<u8, PeerName>,
     /// Whether the leader's name has been looked up since the last failure.
     is_resolved: bool,
+    /// The number of failed dials to this leader, which selects the next of its addresses.
     failures: usize,
 }
 
@@ -130,9 +136,11 @@ impl Peers {
         else {
             return Some(client);
         };
-        let (clients, limit) = (node.serving.client_count(), node.serving.limits.connections);
+        let clients = node.serving.client_count();
+        let limit = node.serving.limits.connections;
         let rules = &mut node.serving.mode.redirects.relaying;
-        let (host, opening) = (host_of(&client.peer), self.relays.dials.len());
+        let host = host_of(&client.peer);
+        let opening = self.relays.dials.len();
         let Some(lifetime_ns) = rules.begin(host, clients, limit, now, opening) else {
             return Some(client);
         };
@@ -153,19 +161,23 @@ impl Peers {
     }
 
     fn close_stale_relays(&mut self, node: &mut Node, now: u64) {
-        let (relays, rules) = (&mut self.relays, &mut node.serving.mode.redirects.relaying);
-        let has_changed = std::mem::replace(&mut relays.leader, rules.leader) != rules.leader;
-        if std::mem::take(&mut relays.must_close) || has_changed {
+        let relays = &mut self.relays;
+        let rules = &mut node.serving.mode.redirects.relaying;
+        if relays.must_close || relays.leader != rules.leader {
+            relays.must_close = false;
+            relays.leader = rules.leader;
             relays
                 .dials
                 .drain(..)
                 .for_each(|dial| rules.end(host_of(&dial.client.peer), now));
             relays.pipes.close_all(node, now);
-            (relays.is_resolved, relays.failures) = (false, 0);
+            relays.is_resolved = false;
+            relays.failures = 0;
         }
     }
 
-    /// Do the relays' part of a turn through `buffer`, and return when the next turn is due. `tls` is for clients.
+    /// Do the relays' part of a turn through `buffer`, and return when the next turn is due. `tls`
+    /// is for clients.
     pub fn serve_relays(
         &mut self,
         node: &mut Node,
@@ -174,11 +186,11 @@ impl Peers {
         now: u64,
     ) -> u64 {
         self.close_stale_relays(node, now);
-        let mut place = 0;
-        while let Some(mut dial) = (place < DIALS_MAX)
-            .then(|| self.relays.dials.remove(place))
-            .flatten()
-        {
+        let mut position = 0;
+        while position < DIALS_MAX {
+            let Some(mut dial) = self.relays.dials.remove(position) else {
+                break;
+            };
             let result = match now < dial.until_ns {
                 true => self.advance(node, &mut dial, buffer, now),
                 false => Err(format!(
@@ -189,8 +201,8 @@ impl Peers {
             match result {
                 Ok(true) => self.join(dial, tls, now),
                 Ok(false) => {
-                    self.relays.dials.insert(place, dial);
-                    place += 1;
+                    self.relays.dials.insert(position, dial);
+                    position += 1;
                 }
                 Err(why) => self.give_back(node, dial, &why, now),
             }
@@ -206,7 +218,7 @@ impl Peers {
                     .relays
                     .names
                     .get(&dial.slot)
-                    .and_then(|it| it.due_ns(now))
+                    .and_then(|name| name.due_ns(now))
                     .unwrap_or(u64::MAX),
                 _ => u64::MAX,
             });
@@ -233,7 +245,8 @@ impl Peers {
         now: u64,
     ) -> Result<bool, String> {
         let token = Source::Relay(dial.number, LEADER).into();
-        match std::mem::replace(&mut dial.step, Step::Waiting) {
+        let step = std::mem::replace(&mut dial.step, Step::Waiting);
+        match step {
             Step::Waiting => {
                 let Some(address) = self.leaders_address(dial.slot, now)? else {
                     return Ok(false);
@@ -248,7 +261,8 @@ impl Peers {
                 dial.step = Step::Connecting(stream);
             }
             Step::Connecting(stream)
-                if !are_connected(std::slice::from_ref(&stream)).map_err(|it| explain(&it))? =>
+                if !are_connected(std::slice::from_ref(&stream))
+                    .map_err(|error| explain(&error))? =>
             {
                 dial.step = Step::Connecting(stream);
             }
@@ -257,7 +271,9 @@ impl Peers {
                 let host = self.relays.names[&dial.slot].host.as_str();
                 let mut socket = Socket::dialed(
                     Box::new(stream),
-                    self.tls.as_ref().map(|tls| (tls.1.clone(), host)),
+                    self.tls
+                        .as_ref()
+                        .map(|(_, dialing)| (dialing.clone(), host)),
                 )?;
                 socket.reregister(&self.registry, token);
                 let mut handshake = self.handshake(node, CHANNEL_RELAY, 0, dial.slot);
@@ -275,8 +291,8 @@ impl Peers {
         Ok(false)
     }
 
-    /// Return the address that the peer connection uses, or after a failure the next one. Return None while it is
-    /// better to wait for the look-up.
+    /// Return the address that the peer connection uses, or after a failure the next one. Return
+    /// None while it is better to wait for the look-up.
     fn leaders_address(
         &mut self,
         slot: u8,
@@ -288,12 +304,13 @@ impl Peers {
         let name = match self.relays.names.entry(slot) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                entry.insert(PeerName::new(host.clone(), *port).map_err(|it| explain(&it))?)
+                entry.insert(PeerName::new(host.clone(), *port).map_err(|error| explain(&error))?)
             }
         };
         // The peer connections report problems with DNS, and so does a failed dial.
         name.poll(now);
-        if !std::mem::replace(&mut self.relays.is_resolved, true) {
+        if !self.relays.is_resolved {
+            self.relays.is_resolved = true;
             name.refresh(&self.waker, now);
         }
         let Some(mut found) = name.addresses(now).transpose()? else {
@@ -308,7 +325,7 @@ impl Peers {
                 .ok()?
                 .as_socket()
         });
-        found.sort_by_key(|address| Some(address.ip()) != in_use.map(|it| it.ip()));
+        found.sort_by_key(|address| Some(address.ip()) != in_use.map(|used| used.ip()));
         Ok(Some(found[self.relays.failures % found.len()]))
     }
 
@@ -340,15 +357,16 @@ impl Peers {
         let rules = &mut node.serving.mode.redirects.relaying;
         rules.dial_failed(now);
         rules.end(host_of(&dial.client.peer), now);
-        (self.relays.is_resolved, self.relays.failures) = (false, self.relays.failures + 1);
+        self.relays.is_resolved = false;
+        self.relays.failures += 1;
         self.relays.arrivals.push(Arrival::Unrelayed(dial.client));
     }
 
     // The leader's end
 
     /// Turn a follower's authenticated connection into a client's, or close it.
-    pub(super) fn adopt(&mut self, node: &Node, place: usize) {
-        let channel = self.loose.remove(place);
+    pub(super) fn adopt(&mut self, node: &Node, position: usize) {
+        let channel = self.unpaired.remove(position);
         let connected = self
             .pairs
             .get(&channel.card().hello.slot)
@@ -375,9 +393,9 @@ fn read_greeting(channel: &mut Channel, buffer: &mut [u8]) -> Result<bool, Strin
     channel
         .read(buffer)
         .and_then(|()| channel.greet())
-        .map_err(|trouble| match trouble {
-            Trouble::Bad(bad) => bad.0,
-            Trouble::Refused(refused) => refused.text,
+        .map_err(|error| match error {
+            ChannelError::Bad(bad) => bad.0,
+            ChannelError::Refused(refused) => refused.text,
         })?;
     match channel.ended.take() {
         Some(why) => Err(why),

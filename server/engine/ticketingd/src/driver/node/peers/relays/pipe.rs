@@ -18,14 +18,15 @@ pub struct End {
     unsent: Vec<u8>,
     is_full: bool,
     /// Whether the end of the other connection's input has been passed on.
-    has_said_all: bool,
+    is_write_closed: bool,
 }
 
 impl End {
     fn send(&mut self, data: &[u8]) {
         if self.unsent.is_empty() {
             let (taken, is_full) = self.socket.write(data);
-            (self.unsent, self.is_full) = (data[taken..].into(), is_full);
+            self.unsent = data[taken..].into();
+            self.is_full = is_full;
         } else {
             let all = [&std::mem::take(&mut self.unsent), data].concat();
             self.send(&all);
@@ -34,6 +35,7 @@ impl End {
 }
 
 pub struct Pipe {
+    /// Indexed by `CLIENT` and `LEADER`.
     pub ends: [End; 2],
     /// The client's address.
     pub address: String,
@@ -42,6 +44,7 @@ pub struct Pipe {
     /// Whether the relay is waiting for its turn.
     pub is_queued: bool,
     opened_ns: u64,
+    /// When the relay's lifetime ends.
     until_ns: u64,
 }
 
@@ -59,7 +62,7 @@ impl Pipe {
             socket,
             unsent: vec![],
             is_full: false,
-            has_said_all: false,
+            is_write_closed: false,
         });
         ends[CLIENT].unsent = greeting.into();
         Pipe {
@@ -74,7 +77,7 @@ impl Pipe {
 
     /// Return when the relay must be closed.
     pub fn deadline_ns(&self) -> u64 {
-        match self.ends[CLIENT].socket.is_securing() {
+        match self.ends[CLIENT].socket.is_in_tls_handshake() {
             true => self
                 .until_ns
                 .min(self.opened_ns + u64::from(HANDSHAKE_TIMEOUT_MS) * MS),
@@ -95,11 +98,11 @@ impl Pipe {
     }
 
     pub fn is_over(&self) -> bool {
-        self.ends[CLIENT].has_said_all && self.ends[CLIENT].socket.has_ended
+        self.ends[CLIENT].is_write_closed && self.ends[CLIENT].socket.has_ended
     }
 
-    /// Read once from each connection through `buffer`, and return the number of bytes. An error names the
-    /// connection whose TLS has failed.
+    /// Read once from each connection through `buffer`, and return the number of bytes. An error
+    /// names the connection whose TLS has failed.
     pub fn pump(&mut self, buffer: &mut [u8], now: u64) -> Result<usize, (usize, rustls::Error)> {
         let mut total = 0;
         self.ends
@@ -124,33 +127,32 @@ impl Pipe {
             .iter_mut()
             .filter(|end| !end.is_full)
             .for_each(|end| end.send(&[]));
-        self.pass_ends(now);
+        self.forward_eof(now);
         Ok(total)
     }
 
-    fn pass_ends(&mut self, now: u64) {
+    fn forward_eof(&mut self, now: u64) {
         let [client, leader] = &mut self.ends;
-        if client.socket.has_ended
-            && !leader.is_full
-            && !std::mem::replace(&mut leader.has_said_all, true)
-        {
+        if client.socket.has_ended && !leader.is_full && !leader.is_write_closed {
+            leader.is_write_closed = true;
             // TLS stays as it is, because the client still gets the replies to its requests.
             _ = leader.socket.options().shutdown(Shutdown::Write);
         }
         if leader.socket.has_ended {
             // The last frame may be lost if the socket is closed while the client is still sending.
             self.until_ns = self.until_ns.min(now + u64::from(CLOSING_LINGER_MS) * MS);
-            if !client.is_full && !std::mem::replace(&mut client.has_said_all, true) {
+            if !client.is_full && !client.is_write_closed {
+                client.is_write_closed = true;
                 client.socket.end_writing();
             }
         }
     }
 
     /// Ask for an event when a full connection has room again.
-    pub fn await_room(&mut self, registry: &Registry, number: u32) {
+    pub fn await_writable(&mut self, registry: &Registry, number: u32) {
         for (side, end) in self.ends.iter_mut().enumerate() {
             end.socket
-                .await_room(registry, Source::Relay(number, side).into(), end.is_full);
+                .await_writable(registry, Source::Relay(number, side).into(), end.is_full);
         }
     }
 

@@ -16,7 +16,8 @@ use crate::settings::tls::explain;
 
 /// The time per turn for relays, so that they never delay a heartbeat.
 const TURN_NS: u64 = MS;
-/// Input piles up in the kernel while a relay is blocked, so the buffers are then measured this often.
+/// Input piles up in the kernel while a relay is blocked, so the buffers are then measured this
+/// often.
 const MEASURE_NS: u64 = 500 * MS;
 /// The most memory that a byte may use on its way through TLS and the kernel.
 const BUFFERED_PER_BYTE: u64 = 3;
@@ -24,10 +25,13 @@ const BUFFERED_PER_BYTE: u64 = 3;
 #[derive(Default)]
 pub struct Pipes {
     by_number: BTreeMap<u32, Pipe>,
+    /// The numbers of the relays that may have something to copy.
     queue: VecDeque<u32>,
+    /// Each relay's deadline and number.
     timers: BTreeSet<(u64, u32)>,
     /// An upper estimate of the buffers.
     buffered_bytes: u64,
+    /// When blocked relays are looked for next.
     measure_ns: u64,
 }
 
@@ -42,11 +46,11 @@ impl Pipes {
     }
 
     fn offer(&mut self, number: u32) {
-        if self
-            .by_number
-            .get_mut(&number)
-            .is_some_and(|pipe| !std::mem::replace(&mut pipe.is_queued, true))
-        {
+        let Some(pipe) = self.by_number.get_mut(&number) else {
+            return;
+        };
+        if !pipe.is_queued {
+            pipe.is_queued = true;
             self.queue.push_back(number);
         }
     }
@@ -75,7 +79,8 @@ impl Pipes {
         }
     }
 
-    /// Copy some input through `buffer`, and close the relays that are over. Return when the next turn is due.
+    /// Copy some input through `buffer`, and close the relays that are over. Return when the next
+    /// turn is due.
     pub fn turn(
         &mut self,
         node: &mut Node,
@@ -130,7 +135,7 @@ impl Pipes {
                 return self.close(node, number, now);
             }
         }
-        pipe.await_room(registry, number);
+        pipe.await_writable(registry, number);
         if pipe.timer_ns != pipe.deadline_ns() {
             self.timers.remove(&(pipe.timer_ns, number));
             pipe.timer_ns = pipe.deadline_ns();
@@ -158,10 +163,12 @@ impl Pipes {
         );
         sizes.sort_unstable();
         self.buffered_bytes = sizes.iter().map(|&(bytes, _)| bytes).sum();
-        // Leaving a quarter free keeps the measurements rare, even while the buffers stay almost full.
-        while let Some((bytes, number)) =
-            sizes.pop().filter(|_| self.buffered_bytes > limit / 4 * 3)
-        {
+        // Leaving a quarter free keeps the measurements rare, even while the buffers stay almost
+        // full.
+        while self.buffered_bytes > limit / 4 * 3 {
+            let Some((bytes, number)) = sizes.pop() else {
+                break;
+            };
             let fields = || {
                 vec![
                     ("resource", Value::text("buffered_bytes")),
@@ -173,8 +180,8 @@ impl Pipes {
             self.by_number
                 .get_mut(&number)
                 .into_iter()
-                .flat_map(|it| &mut it.ends)
-                .for_each(|it| it.socket.abandon());
+                .flat_map(|pipe| &mut pipe.ends)
+                .for_each(|end| end.socket.abandon());
             self.close(node, number, now);
         }
     }
