@@ -12,7 +12,7 @@ from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol import auth, session_v3
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import ClientSession, Session, Taken
+from ticketing_server.protocol.session import ClientSession, Parsed, Session
 from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table import batches
@@ -203,7 +203,7 @@ def _session(version: int) -> ClientSession:
     return session
 
 
-def _run_of(link: Link, taken: Taken) -> batches.TurnRun:
+def _run_of(link: Link, taken: Parsed) -> batches.TurnRun:
     if link.leaves:
         return batches.commands_of_version_3(link, taken.commands)
     return batches.frames(link, taken.frames, taken.commands)

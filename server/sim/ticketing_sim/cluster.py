@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ticketing_server.peers import frames
 from ticketing_server.peers.messages import Found, PeerHello, versions_fit
-from ticketing_server.peers.round_trips import RoundTrip, lately_to_majority
+from ticketing_server.peers.round_trips import RoundTrip, recent_to_majority
 from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import InstallSnapshot, Message
@@ -234,7 +234,7 @@ class Cluster:
                 else:
                     peers.pop(other.name, None)
             if peers and host.is_alive and not host.is_suspended:
-                host.node.measured(lately_to_majority(peers.values(), self.size))
+                host.node.measured(recent_to_majority(peers.values(), self.size))
         self.world.schedule.after(_ECHO_NS, "echoes", self._measure)
 
     def _look_after(self, one: ClusterHost, other: ClusterHost) -> None:

@@ -67,7 +67,7 @@ class Links(Trials):
             raise Broken(f"distance took the cluster from term {term} to term {later}")
 
     def _all_slow(self, held: HeldTicket) -> None:
-        """Every round trip is too long without the followers' extras. Grants resume, and go on."""
+        """Every round trip is too long without timeout extensions. Grants resume, and go on."""
         self.world.count("trial: all slow")
         one_way_ns = self.random.randrange(160 * MS, 340 * MS)
         self.world.network.distance_ns.update(dict.fromkeys(_paths(self.cluster.hosts), one_way_ns))

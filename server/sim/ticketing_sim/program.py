@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ticketing_sim.cluster_host import ClusterHost
 
 SIZES = Sizes(16 * 1024, 64 * 1024)
-TIMING = Timing(replace_ns=1_500 * MS, snapshot_again_ns=3_000 * MS)
+TIMING = Timing(replace_ns=1_500 * MS, snapshot_retry_ns=3_000 * MS)
 WINDOWS = Windows(append_bytes=2_000, messages=8, bytes=8_000)
 POLICY = SnapshotPolicy(entries=150, bytes=1 << 20, trailing=20)
 SMALL_LOG_BYTES = 400_000

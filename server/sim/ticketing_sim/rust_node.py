@@ -185,7 +185,7 @@ class NativeEnd(ServerEnd):
     def _announce(self) -> None:
         if self._is_open:
             self.process.begin_turn()
-            self._node.announce(self.number)
+            self._node.mark_dirty(self.number)
 
 
 def _open_store(directory: Directory, entropy: Iterator[int], sizes: Sizes) -> Opened:

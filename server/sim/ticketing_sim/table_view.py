@@ -112,7 +112,7 @@ def view(table: LockTable) -> View:
         holders,
         {waiter.joined: waiter for waiter in waiters},
         table.next_token,
-        table._grace_until is None,
+        table._pause_end is None,
         frozenset(table.pending),
     )
 

@@ -316,7 +316,7 @@ async def _run(settings: Settings, log: Logger, *, only_check: bool) -> int:
         # These objects live as long as the process, so the garbage collector can ignore them.
         gc.freeze()
         if service.leaves_no_cycles(asyncio.get_running_loop()):
-            gc.callbacks.append(service.freeze_what_stays)
+            gc.callbacks.append(service.freeze_survivors)
         if settings.ready_file is not None:
             _write_ready_file(settings.ready_file, running)
         _announce(running, log)
@@ -326,8 +326,8 @@ async def _run(settings: Settings, log: Logger, *, only_check: bool) -> int:
         if not running.exit_code:
             await running.drain()
     finally:
-        if service.freeze_what_stays in gc.callbacks:
-            gc.callbacks.remove(service.freeze_what_stays)
+        if service.freeze_survivors in gc.callbacks:
+            gc.callbacks.remove(service.freeze_survivors)
         await running.stop()
         if settings.ready_file is not None and settings.ready_file.is_file():
             settings.ready_file.unlink()

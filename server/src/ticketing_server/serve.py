@@ -17,7 +17,7 @@ from ticketing_server import __version__
 from ticketing_server.admin.service.actions import Actions
 from ticketing_server.admin.service.console import ACTIONS_OFF, ConsoleActions
 from ticketing_server.admin.service.host import Host
-from ticketing_server.admin.service.node_access import DriverKeeper
+from ticketing_server.admin.service.node_access import DriverNodeAccess
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.driver.clients.sockets import BindError as BindError
 from ticketing_server.driver.clients.sockets import bind
@@ -301,7 +301,7 @@ class Service:
     def _make_host(self) -> Host:
         node = None
         if self.driver is not None:
-            node = DriverKeeper(self.driver, is_alone=self.settings.cluster is None)
+            node = DriverNodeAccess(self.driver, is_alone=self.settings.cluster is None)
         return Host(
             dispatcher=self.server.dispatcher,
             counters=Costly(self.server.dispatcher.counters),

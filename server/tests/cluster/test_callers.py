@@ -109,4 +109,4 @@ def test_the_server_stops_waiting_for_callers_that_have_become_slow() -> None:
     think_ns = [10 * SYNC_NS, 13 * SYNC_NS]
     load.run(30, think_ns)
     assert min(load.run(20, think_ns)) == SYNC_NS
-    assert not load.host.node._callers.are_in_step
+    assert not load.host.node._callers.are_closed_loop

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from ticketing_server.cluster import node, proposals
 from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX
-from ticketing_server.cluster.serving import UNDER_WAY_MAX
+from ticketing_server.cluster.serving import OUTSTANDING_MAX
 from ticketing_server.raft.messages import Entry
 from ticketing_spec.codec import encode
 
@@ -37,8 +37,8 @@ def unsynced(host: Host) -> list[Entry]:
     [
         (1, 3, 0, 2),
         (9, 3, 0, 1),
-        (9, proposals.GATHERED_WORK, 0, 2),
-        (9, 3, proposals.GATHER_NS, 2),
+        (9, proposals.BATCHING_WORK_MAX, 0, 2),
+        (9, 3, proposals.BATCH_DELAY_NS, 2),
     ],
     ids=["almost idle", "light load", "heavy load", "slow disk"],
 )
@@ -120,7 +120,7 @@ def test_nothing_is_read_while_a_whole_entry_waits() -> None:
     assert [name for name, _ in peered.take()].count("granted") == REQUESTS_MAX + 2
 
 
-@pytest.mark.parametrize("count", [UNDER_WAY_MAX, REQUESTS_MAX - 1])
+@pytest.mark.parametrize("count", [OUTSTANDING_MAX, REQUESTS_MAX - 1])
 def test_a_connection_with_much_under_way_waits_and_others_are_read(count: int) -> None:
     network, host = alone()
     busy, _ = host.welcome(client=1)
@@ -167,7 +167,7 @@ def test_large_turns_are_cut_into_entries() -> None:
     assert max(sizes) <= BYTES_MAX
     link = host.node.serving.connections[peered.number].link
     assert link is not None
-    assert host.node.serving.queue.under_way(link) == 0
+    assert host.node.serving.queue.outstanding(link) == 0
 
 
 def test_pings_are_answered_at_once() -> None:

@@ -64,12 +64,12 @@ def test_a_host_with_short_lived_clients_counts_between_them() -> None:
 
 def test_after_a_failover_only_known_hosts_are_marked_at_once() -> None:
     rules = Relaying()
-    rules.see_leader(0, 1, 0)
+    rules.record_leader(0, 1, 0)
     rules.mark("a", 0, b"one")
-    rules.see_leader(0, 1, 0)
+    rules.record_leader(0, 1, 0)
     assert relays(rules, "a", 0)
     assert [rules.was_stuck("a", client, 0) for client in (b"one", b"other")] == [True, False]
-    rules.see_leader(1, 2, 0)
+    rules.record_leader(1, 2, 0)
     assert not rules.was_stuck("a", b"one", 0)
     assert not relays(rules, "a", 0)
     for now_ns, is_settled in ((relaying.SETTLING_NS - 1, False), (relaying.SETTLING_NS, True)):

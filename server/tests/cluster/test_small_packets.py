@@ -47,7 +47,7 @@ def follow_leaders(network: Network, for_ns: int) -> tuple[list[int], int | None
     while network.now - began < for_ns:
         for host in network.hosts:
             raft = host.node.raft
-            if host.slot not in network.down and raft.is_confirmed and raft.term > term:
+            if host.slot not in network.down and raft.has_leader_lease and raft.term > term:
                 term, peered = raft.term, ask_for_much(host)
                 found.append(network.now - began)
         network.run(STEP_NS)

@@ -8,7 +8,7 @@ from typing import Any
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_server.admin.service import answers
-from ticketing_server.admin.service.node_access import DriverKeeper
+from ticketing_server.admin.service.node_access import DriverNodeAccess
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.web.health import health
 from ticketing_server.web.metrics import ServerState
@@ -21,7 +21,7 @@ def shown(host: Host) -> tuple[str, str]:
     """Return the console's headline, and the command's line about the table version."""
     well = SimpleNamespace(slow_sync_s=float, is_restart_grace=bool)
     driver: Any = SimpleNamespace(node=host.node, not_ready=str, health=well)
-    members = DriverKeeper(driver, is_alone=False).cluster_info().members
+    members = DriverNodeAccess(driver, is_alone=False).cluster_info().members
     status = pb.StatusResponse(
         table_version=host.node.serving.counters().table_version,
         members=map(answers._member, members),

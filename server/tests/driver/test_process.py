@@ -49,10 +49,10 @@ class TestFileLimit:
 
 def test_what_a_full_collection_finds_alive_is_not_looked_at_again() -> None:
     try:
-        service.freeze_what_stays("stop", {"generation": 1})
-        service.freeze_what_stays("start", {"generation": 2})
+        service.freeze_survivors("stop", {"generation": 1})
+        service.freeze_survivors("start", {"generation": 2})
         assert gc.get_freeze_count() == 0
-        service.freeze_what_stays("stop", {"generation": 2})
+        service.freeze_survivors("stop", {"generation": 2})
         assert gc.get_freeze_count() > 1_000
     finally:
         gc.unfreeze()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from ticketing_server.peers.frames import ECHO, ECHO_REPLY, BadFrame, FrameReader
-from ticketing_server.peers.round_trips import SAMPLES, RoundTrip, lately_to_majority, of_majority
+from ticketing_server.peers.round_trips import SAMPLES, RoundTrip, of_majority, recent_to_majority
 
 MS = 1_000_000
 
@@ -31,7 +31,7 @@ def test_the_extra_follows_the_last_two_echoes() -> None:
     ours, found = RoundTrip(), []
     for took_ns in (900, 3, 390, 380, 4):
         echo(ours, RoundTrip(), 0, took_ns)
-        found.append(lately_to_majority([ours, RoundTrip()], 3))
+        found.append(recent_to_majority([ours, RoundTrip()], 3))
     assert found == [0, 3, 3, 380, 4]
 
 

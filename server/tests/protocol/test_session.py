@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.auth import Secrets
-from ticketing_server.protocol.session import Authority, Closing, Session, Taken
+from ticketing_server.protocol.session import Authority, Closing, Parsed, Session
 from ticketing_server.protocol.wire import Command
 from ticketing_spec.codec import decode, encode, mac
 
@@ -44,7 +44,7 @@ def requests() -> bytes:
     )
 
 
-def plain(taken: Taken) -> list[Command]:
+def plain(taken: Parsed) -> list[Command]:
     """Return the parsed commands, after checking that the input caused no error."""
     assert taken.closing is None
     return taken.commands
@@ -87,7 +87,7 @@ def test_wrong_mac_is_a_delayed_closing() -> None:
         session.handshake(hello(session, b"wrong"), AUTHORITY)
     assert caught.value.code == c.ERROR_AUTH_FAILED
     assert 100 <= caught.value.delay_ms <= 300
-    name, fields = decode(SPEC, "server", session.last_words(caught.value))
+    name, fields = decode(SPEC, "server", session.close_frame(caught.value))
     assert (name, fields["code"], fields["request_id"]) == ("error", c.ERROR_AUTH_FAILED, 0)
 
 
@@ -109,6 +109,6 @@ def test_what_stands_before_a_bad_frame_is_received() -> None:
 
 def test_farewell_is_l_without_a_leader() -> None:
     session = Session(ENTROPY)
-    assert decode(SPEC, "server", session.farewell()) == ("leader", {"leader": b""})
+    assert decode(SPEC, "server", session.drain_frame()) == ("leader", {"leader": b""})
     assert session.refused(b"frame") == b"frame"
     assert session.render([b"a", b"b"]) == b"ab"

@@ -112,13 +112,13 @@ def test_a_wrong_answer_is_rejected_later() -> None:
         session.handshake(bytes(32), authority(SECRET))
     assert caught.value.code == c.ERROR_AUTH_FAILED
     assert 100 <= caught.value.delay_ms <= 300
-    assert session.last_words(caught.value) == b"\x00"
+    assert session.close_frame(caught.value) == b"\x00"
 
 
 def test_every_other_close_is_bare() -> None:
     session = accepted()
     for code in set(range(1, 13)) - {c.ERROR_AUTH_FAILED, c.ERROR_FORBIDDEN}:
-        assert session.last_words(Closing(code, "text")) == b""
+        assert session.close_frame(Closing(code, "text")) == b""
     assert session.refused(wire.error(c.ERROR_BAD_FRAME, "text")) == b""
 
 
@@ -214,7 +214,7 @@ def test_broken_frames_close(data: bytes) -> None:
     received = session.take(good + data + good, [])
     assert len(received.commands) == 1
     assert received.closing is not None
-    assert session.last_words(received.closing) == b""
+    assert session.close_frame(received.closing) == b""
 
 
 def test_random_bytes_never_do_more_than_close() -> None:
@@ -277,7 +277,7 @@ def test_a_drain_refuses_what_is_left_unanswered() -> None:
         "acquire", request_id=2, wait_s=9, lease_s=9, key=b"k"
     )
     first, _ = session.take(data, []).commands
-    assert session.farewell() == b""
+    assert session.drain_frame() == b""
     assert replies(session.render([wire.TIMED_OUT, first[1]])) == [
         ("timed_out", {"request_id": 1}),
         ("error", {"request_id": 2, "code": 3}),

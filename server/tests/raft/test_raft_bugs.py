@@ -65,7 +65,7 @@ def reordered_append_truncates(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_for_any_log(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Log, "is_as_recent", lambda self, index, term: True)
+    patch.setattr(Log, "is_up_to_date", lambda self, index, term: True)
 
 
 def vote_is_not_saved(patch: pytest.MonkeyPatch) -> None:
@@ -102,7 +102,7 @@ def term_of_entries_is_not_compared(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_unheard(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Leader, "is_confirmed", lambda self, now_ns: True)
+    patch.setattr(Leader, "has_leader_lease", lambda self, now_ns: True)
 
 
 def nobody_refuses(patch: pytest.MonkeyPatch) -> None:
@@ -110,15 +110,15 @@ def nobody_refuses(patch: pytest.MonkeyPatch) -> None:
 
 
 def counts_from_when_acks_are_read(patch: pytest.MonkeyPatch) -> None:
-    def is_confirmed(self: Leader, now_ns: int) -> bool:
+    def has_leader_lease(self: Leader, now_ns: int) -> bool:
         node = self._node
         heard = [
-            voter == node.node_id or self.peers[voter].is_heard(now_ns, node.timing)
+            voter == node.node_id or self.peers[voter].is_recently_active(now_ns, node.timing)
             for voter in node.configuration.voters
         ]
         return sum(heard) >= node.configuration.majority
 
-    patch.setattr(Leader, "is_confirmed", is_confirmed)
+    patch.setattr(Leader, "has_leader_lease", has_leader_lease)
 
 
 def heartbeats_commit_what_is_not_there(patch: pytest.MonkeyPatch) -> None:
@@ -179,11 +179,11 @@ def stamps_run_on_without_a_leader(patch: pytest.MonkeyPatch) -> None:
 
 
 def answers_while_handing_over(patch: pytest.MonkeyPatch) -> None:
-    def is_confirmed(self: Leader, now_ns: int) -> bool:
+    def has_leader_lease(self: Leader, now_ns: int) -> bool:
         age_ns = now_ns - self.rounds.confirmed_sent_ns
         return self._node.is_alone or (self.rounds.confirmed > 0 and age_ns < 350 * MS)
 
-    patch.setattr(Leader, "is_confirmed", is_confirmed)
+    patch.setattr(Leader, "has_leader_lease", has_leader_lease)
 
 
 def leads_on_unheard(patch: pytest.MonkeyPatch) -> None:

@@ -209,7 +209,7 @@ def test_compaction_takes_what_is_applied_and_synced() -> None:
 def test_a_snapshot_brings_its_configuration_back() -> None:
     node = leading()
     made = node.compact(2, 0)
-    again = Raft(1, Restored(node._saved_hard, made), entropy(), 0)
+    again = Raft(1, Restored(node._saved_hard_state, made), entropy(), 0)
     assert (again.configuration, again.commit, again.applied) == (CLUSTER, 2, 2)
     assert (again.log.last_index, again.log.last_term, again.term) == (2, 2, 2)
 
@@ -305,7 +305,7 @@ def test_a_member_votes_that_lacks_the_entry_which_says_it_is_one() -> None:
     node = Raft(1, Restored(entries=(Entry(1, 1, NOOP, 0, b""),)), entropy(), 0)
     node.history.push(1, others)
     assert not node.is_voter
-    now = node.promised_until_ns
+    now = node.refuses_votes_until_ns
     node.step(VoteRequest(2, 1, 3, False, 0, 0, False), now)
     assert [reply.granted for reply in _replies(node, now)] == [False]
     node.step(VoteRequest(3, 1, 4, False, 1, 1, False), now)

@@ -78,7 +78,7 @@ def test_back_off_skips_whole_terms(index: int, term: int, place: int) -> None:
 
 def test_recent_is_by_term_first() -> None:
     log = log_of(1, 1, 2)
-    assert log.is_as_recent(3, 2)
-    assert log.is_as_recent(1, 3)
-    assert not log.is_as_recent(9, 1)
-    assert not log.is_as_recent(2, 2)
+    assert log.is_up_to_date(3, 2)
+    assert log.is_up_to_date(1, 3)
+    assert not log.is_up_to_date(9, 1)
+    assert not log.is_up_to_date(2, 2)

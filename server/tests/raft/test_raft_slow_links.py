@@ -88,9 +88,9 @@ def test_a_reply_confirms_the_leader_from_the_time_of_its_heartbeat(
     node.step(HeartbeatReply(2, 1, node.term, round_, 0, extra_ms=extra_ms), 790 * MS)
     node.step(HeartbeatReply(3, 1, node.term, round_ + 1, 0, extra_ms=400), 790 * MS)
     node.step(VoteRequest(3, 1, 9, False, 9, 9, False), (until_ms - 1) * MS)
-    assert node.is_confirmed
+    assert node.has_leader_lease
     node.take(until_ms * MS)
-    assert not node.is_confirmed
+    assert not node.has_leader_lease
 
 
 def pre_candidate(round_trip_ms: int) -> Raft:

@@ -136,7 +136,7 @@ def test_memory_follows_what_is_pending() -> None:
         deadlines.open(number)
     deadlines.look_ahead()
     assert deadlines.earliest_ns == NEVER
-    assert len(deadlines.by_place) == 0
+    assert len(deadlines.by_interval) == 0
 
 
 @pytest.mark.parametrize("removed", [0, 99_000])

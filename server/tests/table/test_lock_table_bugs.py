@@ -62,21 +62,22 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "a held-back waiter that comes back counts twice",
-        QueueingTable._pass_over,
+        QueueingTable._mark_detached,
         "self.held_back -= 1",
         "self.attached -= 1",
     ),
     (
         "waiters are held back for the grace of the term before",
         TimedTable.begin_term,
-        "self._held_until = now_ns + term.failover_grace_ms * MS",
-        "self._held_until = self._held_until or now_ns + term.failover_grace_ms * MS",
+        "self._failover_grace_end = now_ns + term.failover_grace_ms * MS",
+        "self._failover_grace_end = self._failover_grace_end"
+        " or now_ns + term.failover_grace_ms * MS",
     ),
     (
         "the floor of leases falls",
         TimedTable.begin_term,
-        "max(self._leases.floor_ns, self._held_until)",
-        "self._held_until",
+        "max(self._leases.floor_ns, self._failover_grace_end)",
+        "self._failover_grace_end",
     ),
     (
         "a term leaves the limits as they were",
@@ -122,27 +123,27 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "version 3 waiters detach",
-        TimedTable._look_at,
+        TimedTable._visit,
         "if link.leaves:",
         "if False:",
     ),
     (
         "who waits behind one that was looked at is forgotten",
-        TimedTable._look_at,
+        TimedTable._visit,
         "self._hand_on(waiter.keys, now)",
         "pass",
     ),
     (
         "a look at all waiters ends with its first part",
-        TimedTable._look_at_some,
-        "self._next_look = waiter.after",
-        "self._next_look = self.line.end",
+        TimedTable._continue_scan,
+        "self._scan_next = waiter.after",
+        "self._scan_next = self.line.end",
     ),
     (
         "a waiter that leaves ends the look at all",
         QueueingTable._leave,
-        "self._next_look = waiter.after",
-        "self._next_look = self.line.end",
+        "self._scan_next = waiter.after",
+        "self._scan_next = self.line.end",
     ),
     (
         "who is detached already is detached again",
@@ -152,15 +153,15 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "what changes during a look at all waiters is forgotten",
-        TimedTable._look_at_all,
+        TimedTable._start_scan,
         "self._looks_again = True",
         "pass",
     ),
     (
         "a lease that is over can be extended until it is ended",
         LockTable._execute,
-        "if self._is_behind and",
-        "if self._is_behind and op != EXTEND and",
+        "if self._has_overdue_leases and",
+        "if self._has_overdue_leases and op != EXTEND and",
     ),
     (
         "leases that are over fill the limit of held keys",
@@ -182,10 +183,10 @@ BUGS: list[tuple[str, Callable[..., Any], str, str]] = [
     ),
     (
         "the restart grace ends for nobody who waits",
-        TimedTable._do_next,
-        """self._grace_until = None
-        self._look_at_all()""",
-        "self._grace_until = None",
+        TimedTable._handle_next,
+        """self._pause_end = None
+        self._start_scan()""",
+        "self._pause_end = None",
     ),
     (
         "leases end before the floor",

@@ -288,7 +288,10 @@ fn explain_keys(count: u8, mut rest: &[u8]) -> String {
             return format!("keys: the body ends before key {place} of {count}");
         };
         if !(KEY_BYTES_MIN..=KEY_BYTES_MAX).contains(&length.into()) {
-            return format!("keys: key {place} must have {KEY_BYTES_MIN} to {KEY_BYTES_MAX} bytes (got {length})");
+            return format!(
+                "keys: key {place} must have {KEY_BYTES_MIN} to {KEY_BYTES_MAX} bytes (got \
+                 {length})"
+            );
         }
         let Some((key, after)) = more.split_at_checked(length.into()) else {
             return format!("keys: the body ends inside key {place} of {count}");

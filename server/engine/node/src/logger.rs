@@ -276,7 +276,10 @@ fn escaped(data: &[u8], is_escaped: impl Fn(usize, char) -> bool) -> String {
 /// Whether this is a control character or a direction mark.
 pub fn is_hidden(letter: char) -> bool {
     letter.is_control()
-        || matches!(u32::from(letter), 0x61C | 0x200B | 0x200E | 0x200F | 0x2028..=0x202E | 0x2060..=0x206F | 0xFEFF)
+        || matches!(
+            u32::from(letter),
+            0x61C | 0x200B | 0x200E | 0x200F | 0x2028..=0x202E | 0x2060..=0x206F | 0xFEFF
+        )
 }
 
 fn field_text(data: &[u8]) -> String {

@@ -4,7 +4,7 @@ use pyo3::exceptions::PyLookupError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
-use ticketing_table::keys::Names;
+use ticketing_table::keys::KeyRefs;
 use ticketing_table::slab::NONE;
 use ticketing_table::table::Table;
 
@@ -14,7 +14,7 @@ fn id(py: Python<'_>, number: u64) -> Bound<'_, PyBytes> {
     PyBytes::new(py, &number.to_be_bytes())
 }
 
-fn names<'py>(py: Python<'py>, table: &Table, names: &Names) -> PyResult<Bound<'py, PyTuple>> {
+fn names<'py>(py: Python<'py>, table: &Table, names: &KeyRefs) -> PyResult<Bound<'py, PyTuple>> {
     PyTuple::new(
         py,
         names

@@ -13,7 +13,7 @@ use ticketing_table::batch::{self, Batch};
 use ticketing_table::counts::Event;
 use ticketing_table::image;
 use ticketing_table::table::{Limits, Table, SHARING_VERSION, TABLE_VERSION};
-use ticketing_table::trim::Trims;
+use ticketing_table::trim::TrimSchedule;
 use ticketing_table::wire::{self, Frame};
 
 /// A lock table, as a Python object.
@@ -24,7 +24,7 @@ struct PyTable {
     batch: Batch,
     /// Whether a panic interrupted a table update. If so, `read` and `change` fail from then on.
     is_poisoned: bool,
-    trims: Trims,
+    trims: TrimSchedule,
 }
 
 impl PyTable {
@@ -33,7 +33,7 @@ impl PyTable {
             table,
             batch: Batch::default(),
             is_poisoned: false,
-            trims: Trims::default(),
+            trims: TrimSchedule::default(),
         }
     }
 
@@ -130,7 +130,7 @@ impl PyTable {
     }
 
     fn hold_grants_until(&mut self, until_ns: u64) -> PyResult<()> {
-        self.change(|table, _| table.grace_until = Some(until_ns))
+        self.change(|table, _| table.pause_end = Some(until_ns))
     }
 
     fn report_slow_holds(&mut self, over_ms: u64) -> PyResult<()> {
@@ -309,7 +309,7 @@ impl PyTable {
 
     #[getter]
     fn grants_held_until(&self) -> Option<u64> {
-        self.table.grace_until
+        self.table.pause_end
     }
 
     #[getter]

@@ -12,7 +12,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use ticketing_node::cluster::effects::Interpreter;
 use ticketing_node::cluster::membership::cluster_id;
-use ticketing_node::cluster::node::{ClusterNode, Surroundings};
+use ticketing_node::cluster::node::{ClusterNode, NodeEnvironment};
 use ticketing_node::cluster::serving::DISK_FULL;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::dispatcher::{Entropy, Limits, Mode, Secret, State};
@@ -130,7 +130,7 @@ impl PyNode {
         let (writer, lines) = channel();
         let wall_ms = Rc::new(Cell::new(0));
         let clock = wall_ms.clone();
-        let surroundings = Surroundings {
+        let environment = NodeEnvironment {
             limits: Limits::default(),
             secrets: Vec::new(),
             log: Logger::new(
@@ -145,7 +145,7 @@ impl PyNode {
         };
         let restored = store.opened.restored.clone();
         let file = store.opened.snapshot_file.as_deref();
-        let node = guarded(|| Node::new(settings, restored, file, surroundings, now_ns))?;
+        let node = guarded(|| Node::new(settings, restored, file, environment, now_ns))?;
         Ok(PyNode {
             node: Rc::new(RefCell::new(node.map_err(PyValueError::new_err)?)),
             interpreter: Interpreter::default(),
@@ -400,15 +400,15 @@ impl PyNode {
         self.on_connection(number, |node, handle| node.serving.eof(handle, now_ns))
     }
 
-    fn announce(&self, number: u64) -> PyResult<()> {
-        self.on_connection(number, |node, handle| node.serving.announce(handle))
+    fn mark_dirty(&self, number: u64) -> PyResult<()> {
+        self.on_connection(number, |node, handle| node.serving.mark_dirty(handle))
     }
 
     /// Return the number, the new output and the way to close for each connection that has changed.
     fn take_outputs(&self) -> PyResult<Vec<(u64, Vec<u8>, &'static str)>> {
         self.run(|node| {
             let next = || {
-                let handle = node.serving.next_with_news()?;
+                let handle = node.serving.next_dirty()?;
                 let connection = &mut node.serving.connections[handle];
                 let (socket, output) = connection.output();
                 let data = output[socket.returned_bytes..].to_vec();

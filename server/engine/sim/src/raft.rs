@@ -4,10 +4,10 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use ticketing_node::raft::core::Raft;
-use ticketing_node::raft::giving_way::Cause;
 use ticketing_node::raft::messages::{Entry, Message, Snapshot, BATCH};
 use ticketing_node::raft::progress::{Progress, State};
 use ticketing_node::raft::state::{Effects, Restored};
+use ticketing_node::raft::step_down::Cause;
 use ticketing_node::raft::timing::{Timing, Windows};
 
 use crate::values::{As, Object, ToPython};
@@ -46,13 +46,13 @@ state! {
     "history.now" => raft.configuration(),
     "history.changed_at" => raft.history.changed_at(),
     "saves.stable_index" => raft.stable_index(),
-    "saves.given" => raft.saves.given,
+    "saves.submitted" => raft.saves.submitted,
     "saves.done" => raft.saves.done,
     "timer.deadline_ns" => raft.timer.deadline_ns,
     "timer.attempts" => raft.timer.attempts,
     "timer.sync_ns" => raft.timer.sync_ns,
-    "setbacks.last_ns" => raft.setbacks.last.map(|(last_ns, _)| last_ns),
-    "setbacks.cause" => match raft.setbacks.last {
+    "campaign_backoff.last_ns" => raft.campaign_backoff.last.map(|(last_ns, _)| last_ns),
+    "campaign_backoff.cause" => match raft.campaign_backoff.last {
         None => "",
         Some((_, Cause::Undelivered)) => "undelivered",
         Some((_, Cause::Late)) => "late",
@@ -63,7 +63,7 @@ state! {
     "is_alone" => raft.is_alone(),
     "is_removed" => raft.is_removed(),
     "is_saving_vote" => raft.is_saving_vote(),
-    "is_confirmed" => raft.is_confirmed(),
+    "has_leader_lease" => raft.has_leader_lease(),
     "may_campaign" => raft.may_campaign(),
     "may_propose" => raft.may_propose(),
     "has_output" => raft.has_output(),

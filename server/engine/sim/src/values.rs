@@ -156,11 +156,11 @@ record! {
     "raft.succession" Succession { cluster_id, ousted, pending }
     "raft.timing" Windows { append_bytes, messages, bytes, unsynced_entries, uncommitted_bytes }
     "raft.timing" Timing {
-        heartbeat_ns, election_min_ns, election_span_ns, gone_span_ns, retry_min_ns, retry_span_ns, refusal_ns,
-        confirmed_for_ns, slow_links_ns, extra_max_ns, step_down_ns, sync_hangs_ns,
-        sync_lag_factor, sync_dead_ns, patience_max_ns, stall_ns,
-        transfer_ns, snapshot_again_ns, replace_ns, delivery_ns, delivery_round_trips, snapshot_delivery_ns,
-        late_for_ns, stay_out_ns, stay_out_max_ns, setback_ns, tenure_ns
+        heartbeat_ns, election_min_ns, election_span_ns, leader_gone_span_ns, retry_min_ns,
+        retry_span_ns, vote_refusal_ns, leader_lease_ns, slow_links_ns, extra_max_ns, step_down_ns,
+        sync_hangs_ns, sync_lag_factor, sync_dead_ns, sync_grace_max_ns, stall_ns, transfer_ns,
+        snapshot_retry_ns, replace_ns, delivery_ns, delivery_round_trips, snapshot_delivery_ns,
+        no_leader_lease_max_ns, backoff_ns, backoff_max_ns, backoff_reset_ns, futile_step_down_ns
     }
     "storage.identity" Identity { node_id, cluster_id, has_log, log_id }
     "storage.records" Mark { snapshot, file_bytes, file_crc }

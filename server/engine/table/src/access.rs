@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::constants_gen::{ERROR_FORBIDDEN, ERROR_TEXT_BYTES_MAX};
 use crate::counts::{Answer, Event, Op};
-use crate::keys::Names;
+use crate::keys::KeyRefs;
 use crate::table::Table;
 use crate::wire::{self, Command};
 
@@ -38,8 +38,8 @@ impl Table {
     /// Whether a set has a key outside the prefix. `refuse_if_forbidden` has checked the key that
     /// was named.
     #[inline(always)]
-    pub(crate) fn is_outside(&self, link: u32, keys: &Names) -> bool {
-        let Names::Several(cells) = keys else {
+    pub(crate) fn is_outside(&self, link: u32, keys: &KeyRefs) -> bool {
+        let KeyRefs::Several(cells) = keys else {
             return false;
         };
         let prefix = self.links[link].prefix();

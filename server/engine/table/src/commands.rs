@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use crate::batch::{label_and_prefix, Batch, COMMANDS, CONNECT, FORCED, FRAMES};
 use crate::constants_gen::{DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_LEASE_TOO_LONG, LEASE_MS_MAX};
 use crate::counts::{Answer, End, Event, Op, WaitOutcome};
-use crate::keys::Names;
+use crate::keys::KeyRefs;
 use crate::queues::{Link, Waiter};
 use crate::slab::NONE;
 use crate::table::{Table, MS};
@@ -323,7 +323,7 @@ impl Table {
         if u64::from(lease_ms) > self.limits.max_lease_ms() {
             return self.refuse_lease(link, op, request_id, lease_ms);
         }
-        let is_free = self.grace_until.is_none()
+        let is_free = self.pause_end.is_none()
             && requested
                 .cells()
                 .iter()
@@ -353,14 +353,14 @@ impl Table {
 
     /// Return each key's cell number, creating any missing cells.
     #[inline(always)]
-    fn intern_keys(&mut self, requested: &RequestKeys, limit: u16) -> Names {
+    fn intern_keys(&mut self, requested: &RequestKeys, limit: u16) -> KeyRefs {
         let mut cells = requested.cells;
         for (cell, key) in cells.iter_mut().zip(&requested.keys[..requested.count]) {
             if *cell == NONE {
                 *cell = self.keys.find_or_add(key);
             }
         }
-        Names::new(&cells[..requested.count], limit)
+        KeyRefs::new(&cells[..requested.count], limit)
     }
 
     /// Handle a resent acquire request. The waiter keeps its place in the queue.
@@ -467,7 +467,7 @@ impl Table {
                 Op::Extend,
                 Answer::NotHeld,
             );
-            if self.grace_until.is_none() && token < self.oldest_token {
+            if self.pause_end.is_none() && token < self.oldest_token {
                 let client = self.links[link].client;
                 self.counts
                     .report(|| Event::OldToken(tail[LEASE_BYTES..].to_vec(), token, client));

@@ -91,7 +91,7 @@ impl Table {
         if !self.is_configured {
             self.is_configured = true;
             if limits.restart_grace_ms() > 0 {
-                self.grace_until =
+                self.pause_end =
                     Some(now.saturating_add(limits.restart_grace_ms().saturating_mul(MS)));
             }
         }
@@ -154,9 +154,7 @@ impl Table {
         } else {
             NEVER
         };
-        earliest
-            .min(detach_at)
-            .min(self.grace_until.unwrap_or(NEVER))
+        earliest.min(detach_at).min(self.pause_end.unwrap_or(NEVER))
     }
 
     /// Serve the pending keys, then expire deadlines until the work budget is used up.
@@ -210,7 +208,7 @@ impl Table {
             lease.map(|(at, ticket)| (at, Due::Lease(ticket))),
             wait.map(|(at, waiter)| (at, Due::Wait(waiter))),
             grace.map(|(at, waiter)| (at, Due::Grace(waiter))),
-            self.grace_until.map(|at| (at, Due::RestartGrace)),
+            self.pause_end.map(|at| (at, Due::RestartGrace)),
             self.holds_back
                 .then_some((self.failover_grace_end, Due::FailoverGrace)),
         ];
@@ -233,7 +231,7 @@ impl Table {
                 self.remove_unused_keys(waiter.keys.cells());
             }
             Some((_, Due::RestartGrace)) => {
-                self.grace_until = None;
+                self.pause_end = None;
                 self.start_scan();
             }
             Some((_, Due::FailoverGrace)) => {

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use crate::constants_gen::{KEY_BYTES_MAX, LABEL_BYTES_MAX};
-use crate::keys::{Keys, Names};
+use crate::keys::{KeyRefs, Keys};
 use crate::queues::{Link, Waiter, ENDED};
 use crate::slab::NONE;
 use crate::table::{Limits, Table, Ticket, SHARING_VERSION, TABLE_VERSION};
@@ -59,7 +59,7 @@ fn put_keys<'a>(image: &mut Vec<u8>, cells: &[u32], key_of: impl Fn(u32) -> &'a 
 fn put_keys_and_limit<'a>(
     image: &mut Vec<u8>,
     version: u8,
-    names: &Names,
+    names: &KeyRefs,
     key_of: impl Fn(u32) -> &'a [u8],
 ) {
     put_keys(image, names.cells(), key_of);
@@ -150,12 +150,12 @@ fn put_head(image: &mut Vec<u8>, table: &Table) {
     image.reserve(256 + table.tickets.len() * TICKET_BYTES);
     image.push(table.version);
     put(image, &table.limits.0);
-    let has_grace = table.grace_until.is_some();
+    let has_grace = table.pause_end.is_some();
     image.push(IS_CONFIGURED * u8::from(table.is_configured) + IS_PAUSED * u8::from(has_grace));
     put(
         image,
         &[
-            table.grace_until.unwrap_or(0),
+            table.pause_end.unwrap_or(0),
             table.term,
             table.leases.floor_ns,
             table.failover_grace_end,
@@ -282,7 +282,7 @@ impl Loader<'_> {
         table.oldest_token = 0;
         table.version = version;
         table.is_configured = flags & IS_CONFIGURED != 0;
-        table.grace_until = has_grace.then_some(grace);
+        table.pause_end = has_grace.then_some(grace);
         table.term = term;
         table.leases.floor_ns = floor_ns;
         table.failover_grace_end = failover_grace_end;
@@ -357,9 +357,9 @@ impl Loader<'_> {
         )?;
         self.last_token = token;
         let text = match keys {
-            Names::One(_) => "its key is already held",
-            Names::Shared { .. } => "its key has no room for it",
-            Names::Several(_) => "one of its keys is already held",
+            KeyRefs::One(_) => "its key is already held",
+            KeyRefs::Shared { .. } => "its key has no room for it",
+            KeyRefs::Several(_) => "one of its keys is already held",
         };
         self.check(
             keys.cells()
@@ -476,7 +476,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn keys_and_limit(&mut self, table: &mut Table) -> Loaded<Names> {
+    fn keys_and_limit(&mut self, table: &mut Table) -> Loaded<KeyRefs> {
         let cells = self.keys(&mut table.keys)?;
         let limit = if table.version >= SHARING_VERSION {
             wire::u16_at(self.take(2)?, 0)
@@ -484,7 +484,7 @@ impl Loader<'_> {
             1
         };
         self.check(limit == 1 || (limit > 1 && cells.len() == 1), "wrong limit")?;
-        Ok(Names::new(&cells, limit))
+        Ok(KeyRefs::new(&cells, limit))
     }
 
     fn text(&mut self, length_max: usize, too_long: &str) -> Loaded<&[u8]> {

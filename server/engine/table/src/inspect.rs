@@ -47,7 +47,7 @@ impl Table {
             .map_or(0, |queue| queue.attached());
         // The pause is rounded up, so that 0 always means "not paused".
         let paused_ms = self
-            .grace_until
+            .pause_end
             .map_or(0, |until| until.saturating_sub(now).div_ceil(MS).max(1));
         out.extend([REPLY_HOLDERS, 0, 0]);
         out.extend(request_id.to_be_bytes());

@@ -58,7 +58,7 @@ pub struct KeyCell {
 
 /// The keys of a ticket or waiter, stored as cell numbers and sorted by key.
 #[derive(Clone)]
-pub enum Names {
+pub enum KeyRefs {
     /// One exclusive key.
     One(u32),
     /// One key with a limit above 1. In a ticket, `holders` is the key's entry in
@@ -71,36 +71,36 @@ pub enum Names {
     Several(Box<Box<[u32]>>),
 }
 
-impl Names {
+impl KeyRefs {
     pub fn new(cells: &[u32], limit: u16) -> Self {
         match *cells {
-            [cell] if limit == 1 => Names::One(cell),
-            [cell] => Names::Shared {
+            [cell] if limit == 1 => KeyRefs::One(cell),
+            [cell] => KeyRefs::Shared {
                 cell,
                 limit,
                 holders: NONE,
             },
-            _ => Names::Several(Box::new(cells.into())),
+            _ => KeyRefs::Several(Box::new(cells.into())),
         }
     }
 
     pub fn cells(&self) -> &[u32] {
         match self {
-            Names::One(cell) | Names::Shared { cell, .. } => std::slice::from_ref(cell),
-            Names::Several(cells) => cells,
+            KeyRefs::One(cell) | KeyRefs::Shared { cell, .. } => std::slice::from_ref(cell),
+            KeyRefs::Several(cells) => cells,
         }
     }
 
     /// How many holders the ticket or waiter tolerates, including itself.
     pub fn limit(&self) -> u16 {
         match *self {
-            Names::Shared { limit, .. } => limit,
+            KeyRefs::Shared { limit, .. } => limit,
             _ => 1,
         }
     }
 }
 
-const _: () = assert!(size_of::<Names>() <= 16);
+const _: () = assert!(size_of::<KeyRefs>() <= 16);
 
 /// Where a key was put when it was added.
 #[derive(Clone, Copy)]

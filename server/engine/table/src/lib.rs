@@ -59,7 +59,7 @@
 //! 2. `commands`: `apply`, and one method for each request.
 //! 3. `waiters`, `sharing`: who gets a key next.
 //! 4. `expiry`: deadlines, new terms and the work budget.
-//! 5. `plain`: the shortcut that most requests take.
+//! 5. `fast_path`: the shortcut that most requests take.
 //! 6. `batch`, `wire`, `image`, `tickets`: input, output and snapshots.
 //!
 //! `access` checks key prefixes, and `inspect` lists holders. The other modules are containers,
@@ -77,13 +77,13 @@ pub mod constants_gen;
 pub mod counts;
 pub mod deadlines;
 mod expiry;
+mod fast_path;
 pub mod image;
 mod index;
 mod inspect;
 pub mod keys;
 mod oldest;
 pub mod ordered;
-mod plain;
 pub mod queues;
 pub mod sharing;
 pub mod slab;

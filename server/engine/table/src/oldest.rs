@@ -39,13 +39,13 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use crate::counts::End;
-    use crate::keys::Names;
+    use crate::keys::KeyRefs;
     use crate::table::{Limits, Table};
 
     /// Grant a key at a time that equals the token.
     fn hold(table: &mut Table, key: u64) {
         let cell = table.keys.find_or_add(&key.to_be_bytes());
-        table.hold(Names::One(cell), 1, key, 1000, table.last_token + 1);
+        table.hold(KeyRefs::One(cell), 1, key, 1000, table.last_token + 1);
     }
 
     fn release(table: &mut Table, key: u64) {

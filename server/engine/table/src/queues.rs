@@ -4,7 +4,7 @@ use ahash::RandomState;
 
 use crate::counts::Op;
 use crate::index::Index;
-use crate::keys::Names;
+use crate::keys::KeyRefs;
 use crate::ordered::Ordered;
 use crate::slab::{Slab, NONE};
 
@@ -93,7 +93,7 @@ impl Link {
 pub struct Waiter {
     pub client: u64,
     pub request_id: u64,
-    pub keys: Names,
+    pub keys: KeyRefs,
     /// The sequence number: its position in the order of arrival across all keys, from 1.
     pub joined: u64,
     /// The link that gets the reply, or `NONE` if the waiter is detached.
@@ -117,7 +117,7 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    pub fn new(client: u64, request_id: u64, keys: Names, joined: u64) -> Self {
+    pub fn new(client: u64, request_id: u64, keys: KeyRefs, joined: u64) -> Self {
         Waiter {
             client,
             request_id,
@@ -143,9 +143,9 @@ impl Waiter {
     /// The type of request that created this waiter.
     pub fn op(&self) -> Op {
         match self.keys {
-            Names::One(_) => Op::Acquire,
-            Names::Shared { .. } => Op::AcquireLimited,
-            Names::Several(_) => Op::AcquireSet,
+            KeyRefs::One(_) => Op::Acquire,
+            KeyRefs::Shared { .. } => Op::AcquireLimited,
+            KeyRefs::Several(_) => Op::AcquireSet,
         }
     }
 }

@@ -13,7 +13,7 @@ use ahash::RandomState;
 
 use crate::constants_gen::HOLDER_LIMIT_SHARED;
 use crate::index::Index;
-use crate::keys::Names;
+use crate::keys::KeyRefs;
 use crate::ordered::{Ordered, UNSHRUNK_MAX};
 use crate::slab::{Slab, NONE};
 use crate::table::{Table, Ticket};
@@ -100,7 +100,7 @@ impl Table {
     fn group_of(&self, ticket: u32) -> u32 {
         match self.tickets.get(ticket) {
             Some(&Ticket {
-                keys: Names::Shared { holders, .. },
+                keys: KeyRefs::Shared { holders, .. },
                 ..
             }) => holders,
             _ => NONE,
@@ -154,7 +154,7 @@ impl Table {
         }
         let ticket = self.tickets.change(number, &self.keys);
         let holders = &mut holders[group];
-        ticket.keys = Names::Shared {
+        ticket.keys = KeyRefs::Shared {
             cell,
             limit,
             holders: group,
@@ -173,7 +173,7 @@ impl Table {
 
     /// Take a shared ticket, which had this number in `Table::tickets`, from its key's holders.
     pub(crate) fn remove_holder(&mut self, number: u32, ticket: &Ticket) {
-        let Names::Shared {
+        let KeyRefs::Shared {
             cell,
             limit,
             holders: group,

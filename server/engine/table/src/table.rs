@@ -7,7 +7,7 @@ use ahash::{HashMap, HashMapExt};
 use crate::constants_gen::{DROP_LEASE_OVER, DROP_OTHER_CLIENT};
 use crate::counts::{Counts, End, Event};
 use crate::deadlines::{Deadlines, NEVER};
-use crate::keys::{Keys, Names};
+use crate::keys::{KeyRefs, Keys};
 use crate::queues::{Line, Link, Queue, Waiter, WaitersByRequest};
 use crate::sharing::Sharing;
 use crate::slab::{Slab, NONE};
@@ -71,7 +71,7 @@ pub struct Ticket {
     pub deadline_ns: u64,
     /// When the ticket was granted, or last granted again to a resent request.
     pub began_ns: u64,
-    pub keys: Names,
+    pub keys: KeyRefs,
 }
 
 /// The lock table. The crate's documentation states its guarantees and its layout.
@@ -135,7 +135,7 @@ pub struct Table {
     pub graces: Deadlines,
     /// When the pause of grants ends. No ticket is created while this is set, because after a
     /// restart or a restore, clients may hold leases that the table doesn't know about.
-    pub grace_until: Option<u64>,
+    pub pause_end: Option<u64>,
     /// When this term's failover grace ends. Until then, no lease expires, and waiters of earlier
     /// terms keep their priority.
     pub failover_grace_end: u64,
@@ -197,7 +197,7 @@ impl Table {
             leases: Deadlines::new(),
             waits: Deadlines::new(),
             graces: Deadlines::new(),
-            grace_until: None,
+            pause_end: None,
             failover_grace_end: 0,
             holds_back: false,
             scan_end: 0,
@@ -327,7 +327,7 @@ impl Table {
         match self.tickets.get(oldest) {
             Some(ticket) if ticket.owner == client && ticket.request_id == request_id => oldest,
             Some(Ticket {
-                keys: Names::Shared { .. },
+                keys: KeyRefs::Shared { .. },
                 ..
             }) => self.shared_ticket_of(cell, client, request_id),
             _ => NONE,
@@ -344,7 +344,7 @@ impl Table {
     #[inline(always)]
     pub fn hold(
         &mut self,
-        keys: Names,
+        keys: KeyRefs,
         client: u64,
         request_id: u64,
         lease_ms: u32,
@@ -376,9 +376,9 @@ impl Table {
         self.held_keys += keys.cells().len();
         let number = self.tickets.add(ticket);
         match keys {
-            Names::One(cell) => self.keys[cell].ticket = number,
-            Names::Shared { cell, limit, .. } => self.add_holder(number, cell, limit),
-            Names::Several(cells) => cells
+            KeyRefs::One(cell) => self.keys[cell].ticket = number,
+            KeyRefs::Shared { cell, limit, .. } => self.add_holder(number, cell, limit),
+            KeyRefs::Several(cells) => cells
                 .iter()
                 .for_each(|&cell| self.keys[cell].ticket = number),
         }
@@ -402,7 +402,7 @@ impl Table {
         self.work += cells.len();
         self.held_keys -= cells.len();
         match ticket.keys {
-            Names::Shared { .. } => self.remove_holder(number, &ticket),
+            KeyRefs::Shared { .. } => self.remove_holder(number, &ticket),
             _ => cells.iter().for_each(|&cell| self.keys[cell].ticket = NONE),
         }
         self.counts.ended[reason as usize] += 1;

@@ -10,14 +10,14 @@ const LEAST_BYTES: usize = 1 << 19;
 const INTERVAL_NS: u64 = 500 * MS;
 
 #[derive(Default)]
-pub struct Trims {
+pub struct TrimSchedule {
     /// The highest footprint since the last trim.
     peak_bytes: usize,
     /// The time of the last trim.
     last_ns: u64,
 }
 
-impl Trims {
+impl TrimSchedule {
     /// Take note of the current footprint, and return whether the caller should trim now.
     #[inline]
     pub fn is_due(&mut self, footprint_bytes: usize, now: u64) -> bool {
@@ -27,7 +27,7 @@ impl Trims {
             && now.abs_diff(self.last_ns) >= INTERVAL_NS;
         let is_due = fall >= STEP_BYTES || is_worthwhile;
         if is_due {
-            *self = Trims {
+            *self = TrimSchedule {
                 peak_bytes: footprint_bytes,
                 last_ns: now,
             };
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_large_fall_is_returned_in_steps_and_bursts_only_now_and_then() {
-        let mut trims = Trims::default();
+        let mut trims = TrimSchedule::default();
         let falling: Vec<_> = (0..=20)
             .rev()
             .filter(|&mib| trims.is_due(mib << 20, 0))

@@ -6,7 +6,7 @@
 
 use crate::constants_gen::WAIT_MS_FOREVER;
 use crate::counts::{Answer, Event, Op, WaitOutcome};
-use crate::keys::Names;
+use crate::keys::KeyRefs;
 use crate::ordered::UNSHRUNK_MAX;
 use crate::queues::Waiter;
 use crate::sharing::GRANTS_PER_STEP;
@@ -101,7 +101,7 @@ impl Table {
     }
 
     /// Detach a waiter, start its reattach grace, and return its keys for `hand_on`.
-    pub fn detach(&mut self, number: u32, now: u64) -> Names {
+    pub fn detach(&mut self, number: u32, now: u64) -> KeyRefs {
         let keys = self.waiters[number].keys.clone();
         self.work += keys.cells().len();
         self.mark_detached(number);
@@ -170,7 +170,7 @@ impl Table {
     /// holders all tolerate it.
     pub fn can_be_granted(&self, number: u32) -> bool {
         let waiter = &self.waiters[number];
-        self.grace_until.is_none()
+        self.pause_end.is_none()
             && waiter.link != NONE
             && !self.is_held_back(waiter)
             && waiter.keys.cells().iter().all(|&cell| {
@@ -230,7 +230,7 @@ impl Table {
         let waiter = self.leave(number);
         let op = waiter.op();
         let waited_ns = now.saturating_sub(waiter.arrived_ns);
-        let shared = if let Names::Shared { cell, .. } = waiter.keys {
+        let shared = if let KeyRefs::Shared { cell, .. } = waiter.keys {
             cell
         } else {
             NONE

@@ -5,7 +5,7 @@
 //! Unlike `Table::work`, they needn't match between replicas.
 
 use crate::inspect::WORK_PER_INSPECT;
-use crate::keys::Names;
+use crate::keys::KeyRefs;
 use crate::slab::NONE;
 use crate::table::Table;
 use crate::wire::{self, Command, SET_KEYS_MAX};
@@ -63,7 +63,7 @@ impl Table {
             return 0;
         };
         match &ticket.keys {
-            &Names::One(cell) if self.keys[cell].queue == NONE => 0,
+            &KeyRefs::One(cell) if self.keys[cell].queue == NONE => 0,
             keys => keys
                 .cells()
                 .iter()

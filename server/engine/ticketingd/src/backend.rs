@@ -116,7 +116,7 @@ impl Pause {
     pub fn of<S>(dispatcher: &Dispatcher<S, impl Mode>, is_restore: bool, now: u64) -> Self {
         let left_ns = dispatcher
             .table()
-            .grace_until
+            .pause_end
             .unwrap_or(0)
             .saturating_sub(dispatcher.mode.table_time(now));
         Pause {

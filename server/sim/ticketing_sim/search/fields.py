@@ -85,12 +85,12 @@ def _fields(kept: str, **others: Rule) -> dict[str, Rule]:
 
 FIELDS = {
     "Core": _fields(
-        "node_id term vote role leader log commit applied snapshot history now_ns timer setbacks"
-        " saves peers is_full is_leaving is_reverted _state _saved_hard _unsaved_from _installed"
-        " _now _after _was_elected is_timed has_pre_votes",
+        "node_id term vote role leader log commit applied snapshot history now_ns timer"
+        " campaign_backoff saves peers is_full is_leaving is_reverted _state _saved_hard_state"
+        " _unsaved_from _installed _now _after _was_elected is_timed has_pre_votes",
         heard_ns=_in_this_step,
-        promised_until_ns=_deadline,
-        _hard_save=_renumbered,
+        refuses_votes_until_ns=_deadline,
+        _hard_state_save=_renumbered,
         leader_commit=_cleared(None),
         timing=_unread,
         windows=_unread,
@@ -102,12 +102,14 @@ FIELDS = {
         deadline_ns=_deadline,
         attempts=_cleared(0),
         extra_ns=_cleared(0),
-        _made_way_term=_cleared(-1),
+        _deferred_term=_cleared(-1),
         _timing=_unread,
         _entropy=_unread,
     ),
-    "Setbacks": _fields("last_ns cause _stay_out_ns", _timing=_unread),
-    "Saves": _fields("stable_index", given=_renumbered, done=_renumbered, _pending=_each(_record)),
+    "CampaignBackoff": _fields("last_ns cause _backoff_ns", _timing=_unread),
+    "Saves": _fields(
+        "stable_index", submitted=_renumbered, done=_renumbered, _pending=_each(_record)
+    ),
     "_Pending": _fields("first last begun_ns", number=_renumbered),
     "Follower": _fields("is_receiving", _received=_cleared(0), _node=_unread),
     "Candidate": _fields(
@@ -116,8 +118,8 @@ FIELDS = {
         _node=_unread,
     ),
     "Leader": _fields(
-        "rounds _elected_at _base_stamp _elected_ns _noop_index _why_give_way _timely_ns"
-        " _uncommitted_bytes",
+        "rounds _last_index_at_election _base_stamp _elected_ns _noop_index _step_down_cause"
+        " _leader_lease_seen_ns _uncommitted_bytes",
         transfer_target=_record,
         _commit_times_ns=lambda times, _shift: deque(maxlen=times.maxlen),
         peers=_unread,  # It is the same object as the core's `peers`.
@@ -131,7 +133,7 @@ FIELDS = {
         "state match match_round is_reverted next slot round answered paused paused_round snapshot"
         " snapshot_ns delivery has_given_way _inflight _inflight_bytes",
         heard_ns=_aged(1),
-        confirms_until_ns=_deadline,
+        leader_lease_until_ns=_deadline,
     ),
     "Delivery": _fields(
         "missing_ns", sent=_cleared(0), _received=_cleared(0), _missing_from_ns=_cleared(None)

@@ -177,7 +177,7 @@ class Host:
             node=core.node_id,
             role=core.role,
             term=core.term,
-            may_answer=core.is_timed and core.is_confirmed,
+            may_answer=core.is_timed and core.has_leader_lease,
             sees_loss=core.is_reverted or any(peer.is_reverted for peer in core.peers.values()),
             commit=core.commit,
             log=Terms(log.base_index, (log.base_term, *(entry.term for entry in entries))),

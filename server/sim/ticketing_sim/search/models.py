@@ -15,7 +15,7 @@ class Kind(Enum):
     WAIT = "waits"
     TICK = "handles its timers"
     RECEIVE = "receives"
-    RECEIVE_SLOWLY = "has an extra of 400 ms, and receives"
+    RECEIVE_SLOWLY = "has a timeout extension of 400 ms, and receives"
     SYNC = "syncs its oldest write"
     CRASH = "crashes and restarts"
     PROPOSE = "proposes an entry"

@@ -29,7 +29,7 @@ class Callers:
 
     def __init__(self, connections: Mapping[int, Connection]) -> None:
         """Start without expecting anybody."""
-        self.are_in_step = False
+        self.are_closed_loop = False
         """Whether the answered clients have mostly come back in time."""
         self.expected = 0
         """How many requests the queue should have once those clients are back."""
@@ -65,4 +65,4 @@ class Callers:
                 break
         else:
             self._confidence = min(self._confidence + 1, _CONFIDENCE_MAX)
-        self.are_in_step = self._confidence >= _CONFIDENCE_NEEDED
+        self.are_closed_loop = self._confidence >= _CONFIDENCE_NEEDED

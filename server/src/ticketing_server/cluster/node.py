@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from ticketing_server.cluster import entries, log_room, snapshot_file, status
+from ticketing_server.cluster import entries, log_usage, snapshot_file, status
 from ticketing_server.cluster.backlog import Backlog
 from ticketing_server.cluster.callers import Callers
 from ticketing_server.cluster.leadership import Leadership
@@ -132,8 +132,8 @@ class ClusterNode:
             settings.slot,
             settings.slots,
         )
-        self.log_room = self._snapshots.log_usage
-        self._eighths = 0
+        self.log_usage = self._snapshots.log_usage
+        self._used_eighths = 0
         """The log's disk usage at the last check, in eighths of its limit."""
         self._disk_shortage = ""
         """Why the driver can't let the log grow, if it can't."""
@@ -268,7 +268,7 @@ class ClusterNode:
     def disk_full(self, is_full: bool, now_ns: int, cause: str = DISK_FULL) -> None:
         """Record whether the log has no free space for more entries, and the cause."""
         self._disk_shortage = cause if is_full else ""
-        if not is_full and self._eighths >= log_room.FULL:
+        if not is_full and self._used_eighths >= log_usage.FULL:
             is_full, cause = True, _LOG_FULL
         self.raft.disk_full(is_full=is_full, now_ns=now_ns)
         self._snapshots.disk_full(is_full)
@@ -393,7 +393,7 @@ class ClusterNode:
         install, self._file_to_install = self._file_to_install, None
         is_throttled = self._is_throttled()
         if effects.save is not None and effects.save.entries:
-            self.log_room.saved(effects.save.entries, now_ns)
+            self.log_usage.saved(effects.save.entries, now_ns)
         return NodeEffects(
             effects.save,
             (*founded, *backlog.sendable(effects.now, is_throttled=is_throttled)),
@@ -406,12 +406,12 @@ class ClusterNode:
 
     def _check_log_usage(self, now_ns: int) -> None:
         """Treat a log that has reached its limit like a full disk."""
-        before = self._eighths
-        self._eighths = self.log_room.eighths
-        if before < log_room.NEARLY_FULL <= self._eighths:
+        before = self._used_eighths
+        self._used_eighths = self.log_usage.used_eighths
+        if before < log_usage.NEARLY_FULL <= self._used_eighths:
             self.serving.add_event("log_limit", text=_LOG_NEARLY_FULL)
-        was_full = before >= log_room.FULL
-        is_full = self._eighths >= log_room.FULL
+        was_full = before >= log_usage.FULL
+        is_full = self._used_eighths >= log_usage.FULL
         if was_full != is_full and not self._disk_shortage:
             if is_full:
                 self.serving.add_event("log_limit", text=_LOG_FULL)
@@ -419,7 +419,7 @@ class ClusterNode:
 
     def _is_throttled(self) -> bool:
         """Return whether a leader proposes no requests, and a follower acknowledges nothing."""
-        return self.raft.now_ns < self.log_room.throttled_until_ns
+        return self.raft.now_ns < self.log_usage.throttled_until_ns
 
     def _take_disconnects(self) -> tuple[tuple[int, str], ...]:
         # The table version changes only together with the term of the log's last entry.
@@ -471,7 +471,7 @@ class ClusterNode:
     def _wake_at(self, now_ns: int, timers_ns: int) -> int | None:
         wake_at = min(timers_ns, self._proposals.wake_ns(self.serving.queue))
         if self._is_throttled():
-            wake_at = min(wake_at, self.log_room.throttled_until_ns)
+            wake_at = min(wake_at, self.log_usage.throttled_until_ns)
         if not self._snapshots.is_in_progress:
             wake_at = min(wake_at, self._snapshots.retry_ns)
         self._tick_waits = False
@@ -537,7 +537,7 @@ class ClusterNode:
 
     def _may_apply(self) -> bool:
         # The leader replies to clients as it applies entries, so it needs the leader lease.
-        return self.raft.role != LEADER or self.raft.is_confirmed
+        return self.raft.role != LEADER or self.raft.has_leader_lease
 
     def _apply(self, entry: Entry) -> None:
         if self.readiness.has_been_current or entry.term == self._leading_term:

@@ -18,7 +18,7 @@ PROPOSED_WORK_MAX = 2 * WORK_MAX
 
 Once it is reached, further requests are queued.
 """
-GATHERED_WORK = 128
+BATCHING_WORK_MAX = 128
 """The amount of pending work at which the node stops delaying requests to batch them.
 
 Below this threshold, new requests may wait until the previous log entry has been applied. They are
@@ -31,7 +31,7 @@ BATCHING_WORK_MIN = 5
 Below this threshold, requests are proposed immediately, so batching adds no latency on a nearly
 idle server.
 """
-GATHER_NS = 4_000_000
+BATCH_DELAY_NS = 4_000_000
 """How long after proposing a log entry the node may delay new requests to batch them.
 
 This limit allows several entries to be in flight at once on a slow network. The node checks it only
@@ -74,10 +74,10 @@ class Proposals:
         if queue.has_only_busy_clients:
             # Keep the rest of the budget free, so that other clients' requests don't have to wait.
             return False
-        if work + queue.requests >= GATHERED_WORK:
+        if work + queue.requests >= BATCHING_WORK_MAX:
             return True
         callers = self._callers
-        if not callers.are_in_step:
+        if not callers.are_closed_loop:
             return work < BATCHING_WORK_MIN or self._is_batch_delay_over()
         if self._by_index:
             # A second write would only queue behind the first, and leave the callers in two groups.
@@ -86,7 +86,7 @@ class Proposals:
 
     def _is_batch_delay_over(self) -> bool:
         raft = self._raft
-        return raft.cluster_time(raft.now_ns) - raft.log.last_stamp >= GATHER_NS
+        return raft.cluster_time(raft.now_ns) - raft.log.last_stamp >= BATCH_DELAY_NS
 
     def wake_ns(self, queue: TurnQueue) -> int:
         """Return when queued requests stop waiting for other callers, or `NEVER`."""

@@ -70,7 +70,7 @@ class Relaying:
         self._dials_paid_ns = 0
         """When the dials so far would have ended, if each took `DIAL_GAP_NS`."""
 
-    def see_leader(self, slot: int, term: int, now_ns: int) -> None:
+    def record_leader(self, slot: int, term: int, now_ns: int) -> None:
         """Record who leads. Another leader may be within everybody's reach, so all marks end."""
         if self.leader not in (None, (slot, term)):
             self._settled_ns = now_ns + SETTLING_NS

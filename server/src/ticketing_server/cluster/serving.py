@@ -26,7 +26,7 @@ from ticketing_server.dispatcher.totals import Totals
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import SHARING_VERSION, Limits
-from ticketing_server.protocol.session import STANDALONE, Place, SessionFactory, Taken
+from ticketing_server.protocol.session import STANDALONE, ModeAndSlot, Parsed, SessionFactory
 from ticketing_server.protocol.wire import Command
 from ticketing_server.raft.messages import Entry
 from ticketing_server.table import batches
@@ -46,7 +46,7 @@ _CLIENT_RETURNS = (
 DISK_FULL = "the disk is full"
 LOG_GONE = "the data directory is gone"
 _VERSION_3 = 3
-UNDER_WAY_MAX = 128
+OUTSTANDING_MAX = 128
 """The maximum number of pending requests per client.
 
 When a client reaches this limit, the server pauses reading from its connection.
@@ -54,7 +54,7 @@ When a client reaches this limit, the server pauses reading from its connection.
 LOG_PART_BYTES = 8192
 """The maximum number of bytes read from a client at a time.
 
-Together with `UNDER_WAY_MAX`, this stops one client from monopolising the log and delaying other
+Together with `OUTSTANDING_MAX`, this stops one client from monopolising the log and delaying other
 clients' requests.
 """
 QUIET_PART_BYTES = 1024
@@ -90,7 +90,7 @@ class Serving(BaseDispatcher):
     ) -> None:
         """Start without clients. Call `update_leader` before the first one connects."""
         self._is_alone = settings.is_durable_alone
-        place = STANDALONE if self._is_alone else Place(c.MODE_CLUSTER, settings.slot)
+        place = STANDALONE if self._is_alone else ModeAndSlot(c.MODE_CLUSTER, settings.slot)
         super().__init__(sessions, place)
         self._leadership = leadership
         self.totals = Totals(replica.table)
@@ -226,11 +226,11 @@ class Serving(BaseDispatcher):
             else:
                 self.queue.add(batches.frames(link, taken.frames, commands))
         if fed.out:
-            self._speaking[link.number] = fed
+            self._with_output[link.number] = fed
         if taken.closing is not None:
             self._close(fed, taken.closing)
 
-    def _refuse_sharing(self, connection: Connection, taken: Taken) -> Taken:
+    def _refuse_sharing(self, connection: Connection, taken: Parsed) -> Parsed:
         """Answer the requests that old nodes couldn't read from the log, and return the others."""
         refused = {
             place: request_id
@@ -254,7 +254,7 @@ class Serving(BaseDispatcher):
         is_up_to_date = 0 < self.leading_term == self._replica.term
         self._has_too_many_keys = is_up_to_date and table.held_keys > table.limits.held_keys
 
-    def _refuse_new_keys(self, connection: Connection, link: Link, taken: Taken) -> Taken:
+    def _refuse_new_keys(self, connection: Connection, link: Link, taken: Parsed) -> Parsed:
         """Answer the sets that would add a key to the table, and return the other requests.
 
         A request that a holder or waiter resends names no new key, so it always passes.
@@ -303,10 +303,10 @@ class Serving(BaseDispatcher):
         asking = self.connections.get(connection)
         if asking is None or asking.link is None or self._refuses_all:
             return PART_BYTES
-        under_way = self.queue.under_way(asking.link)
+        outstanding = self.queue.outstanding(asking.link)
         if self.queue.is_half_full:
-            return 0 if under_way else QUIET_PART_BYTES
-        return 0 if under_way >= UNDER_WAY_MAX else LOG_PART_BYTES
+            return 0 if outstanding else QUIET_PART_BYTES
+        return 0 if outstanding >= OUTSTANDING_MAX else LOG_PART_BYTES
 
     def _refuse_requests(self, connection: Connection, commands: list[Command]) -> None:
         text = f"{self.full_cause}; nothing was done" if self._is_alone else _NOT_LEADING
@@ -314,7 +314,7 @@ class Serving(BaseDispatcher):
         connection.out += [
             wire.error(c.ERROR_NOT_SERVING, text, request_id) for _, request_id, _, _ in commands
         ]
-        self._speaking[connection.number] = connection
+        self._with_output[connection.number] = connection
 
     def _refuse_runs(self, runs: list[batches.TurnRun]) -> None:
         """Reject the clients' requests among these runs, and queue the internal commands."""
@@ -393,7 +393,7 @@ class Serving(BaseDispatcher):
             self._announce_leader()
             self._log_leader(leader_info.slot, leadership.term)
             if leader_info.slot != UNKNOWN_SLOT:
-                self.redirects.relaying.see_leader(leader_info.slot, leadership.term, now_ns)
+                self.redirects.relaying.record_leader(leader_info.slot, leadership.term, now_ns)
 
     def _log_leader(self, slot: int, term: int) -> None:
         logged = self._last_logged_leader
@@ -427,7 +427,7 @@ class Serving(BaseDispatcher):
             is_older = connection.peer.protocol == _VERSION_3
             if not connection.is_established or (connection.serves and not is_older):
                 continue
-            frame = connection.session.know_leader(slot, address)
+            frame = connection.session.announce_leader(slot, address)
             if slot not in (UNKNOWN_SLOT, connection.reported_leader):
                 connection.reported_leader = slot
                 self._send_raw(connection, frame)
@@ -461,14 +461,16 @@ class Serving(BaseDispatcher):
             if link is None:
                 continue
             served, connection.serves = connection.serves, False
-            frame = connection.session.know_leader(self.leader_info.slot, self.leader_info.address)
+            frame = connection.session.announce_leader(
+                self.leader_info.slot, self.leader_info.address
+            )
             connection.reported_leader = self.leader_info.slot
             if connection.peer.protocol == _VERSION_3:
                 connection.new_link(link.client)
-                # Send pending replies first. Otherwise, `undecided` would treat requests that
+                # Send pending replies first. Otherwise, `fail_pending` would treat requests that
                 # already have a reply as unanswered.
                 self._send_raw(connection, b"")
-                self._send_raw(connection, connection.session.undecided())
+                self._send_raw(connection, connection.session.fail_pending())
                 if connection.state is not ENDING:
                     self._send_raw(connection, frame)
             elif connection.state is ENDING:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.cluster.log_room import LATE, SNAPSHOT_DUE, LogRoom
+from ticketing_server.cluster.log_usage import SNAPSHOT_DUE, SNAPSHOT_LATE, LogUsage
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.snapshot_sizes import COST_BYTES, WAITING_SET_BYTES
 from ticketing_server.cluster.values import Compacted, SnapshotPolicy
@@ -62,7 +62,7 @@ class Snapshots:
 
         If it is not empty, the process must exit.
         """
-        self.log_usage = LogRoom(policy, file_bytes, raft.log.last_index)
+        self.log_usage = LogUsage(policy, file_bytes, raft.log.last_index)
         self.retry_ns = NEVER
         """When to store the latest snapshot again, if storing it has failed."""
         self._raft = raft
@@ -187,7 +187,7 @@ class Snapshots:
         policy = self._policy
         raft = self._raft
         replica = self._replica
-        eighths = self.log_usage.eighths
+        used_eighths = self.log_usage.used_eighths
         is_replaying = self._is_worker_busy or self._in_progress is not None
         is_unstored = self._unstored is not None
         if self._bytes >= policy.bytes_max and (is_replaying or is_unstored):
@@ -197,15 +197,19 @@ class Snapshots:
             self._begin(is_copied=True)
         elif is_replaying:
             # The subprocess can't keep up with the log. Its result will be discarded.
-            if eighths >= LATE and not is_unstored and self._can_copy(_QUICK_COPY_FACTOR):
+            if (
+                used_eighths >= SNAPSHOT_LATE
+                and not is_unstored
+                and self._can_copy(_QUICK_COPY_FACTOR)
+            ):
                 self._begin(is_copied=True)
         elif self.is_requested or (
-            not is_unstored and (eighths >= SNAPSHOT_DUE or self._has_grown())
+            not is_unstored and (used_eighths >= SNAPSHOT_DUE or self._has_grown())
         ):
             if replica.index <= (raft.snapshot.index if raft.snapshot is not None else 0):
                 return
             is_copied = self._is_log_bad or self._can_copy(
-                _QUICK_COPY_FACTOR if eighths >= LATE else 1
+                _QUICK_COPY_FACTOR if used_eighths >= SNAPSHOT_LATE else 1
             )
             # Storing a snapshot deletes the log that a replay would read.
             if is_copied or not is_unstored or self.retry_ns != NEVER:

@@ -21,7 +21,7 @@ class TurnQueue:
     def __init__(self) -> None:
         """Create an empty queue."""
         self._runs: deque[TurnRun] = deque()
-        self._under_way: dict[bytes, int] = {}
+        self._outstanding: dict[bytes, int] = {}
         """The number of requests from each client that have not been applied yet.
 
         The count includes requests from the client's earlier connections, so reconnecting doesn't
@@ -65,7 +65,7 @@ class TurnQueue:
         """Append a batch of commands to the queue."""
         self._runs.append(run)
         link, _, body, _, requests = run
-        self._under_way[link.client] = self._under_way.get(link.client, 0) + requests
+        self._outstanding[link.client] = self._outstanding.get(link.client, 0) + requests
         self.requests += requests
         self.size += RUN_BYTES + len(body)
 
@@ -75,21 +75,21 @@ class TurnQueue:
         self._runs.clear()
         self.requests = self.size = 0
 
-    def under_way(self, link: Link) -> int:
+    def outstanding(self, link: Link) -> int:
         """Return how many requests from this connection's client have yet to be applied."""
-        return self._under_way.get(link.client, 0)
+        return self._outstanding.get(link.client, 0)
 
     def clients(self) -> Iterable[bytes]:
         """Return the clients that have outstanding requests."""
-        return self._under_way.keys()
+        return self._outstanding.keys()
 
     def applied(self, runs: Iterable[TurnRun]) -> None:
         """Reduce the clients' pending request counts after runs are applied or dropped."""
-        under_way, busy = self._under_way, self._busy
+        outstanding, busy = self._outstanding, self._busy
         for link, _, _, _, requests in runs:
             client = link.client
-            if (left := under_way.pop(client, 0) - requests) > 0:
-                under_way[client] = left
+            if (left := outstanding.pop(client, 0) - requests) > 0:
+                outstanding[client] = left
             if busy and (left := busy.pop(client, 0) - requests) > 0:
                 busy[client] = left
 

@@ -64,7 +64,7 @@ class SnapshotPolicy:
     trailing_bytes: int = 16 * 1024 * 1024
     """The maximum total size of the log entries retained for lagging followers."""
     log_bytes: int = 256 * 1024 * 1024
-    """The limit of the log on disk, or twice `files` snapshots if that is more. See `log_room`."""
+    """The limit of the log on disk, or twice `files` snapshots if that is more. See `log_usage`."""
     bytes_max: float = math.inf
     """The growth of the log after which a snapshot is due, however large the last one was.
 

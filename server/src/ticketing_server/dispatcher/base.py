@@ -36,7 +36,7 @@ from ticketing_server.protocol.session import (
     STANDALONE,
     Authority,
     Closing,
-    Place,
+    ModeAndSlot,
     SessionFactory,
     Welcome,
 )
@@ -78,7 +78,9 @@ class BaseDispatcher(Inspectable):
 
     table: Table
 
-    def __init__(self, sessions: Mapping[int, SessionFactory], place: Place = STANDALONE) -> None:
+    def __init__(
+        self, sessions: Mapping[int, SessionFactory], place: ModeAndSlot = STANDALONE
+    ) -> None:
         """`sessions` maps each protocol version to its session factory."""
         self.connections: dict[int, Connection] = {}
         self.handshaking: Crowd[Connection] = Crowd()
@@ -103,7 +105,7 @@ class BaseDispatcher(Inspectable):
         self._clients: dict[bytes, Connection] = {}
         self._departures = Departures()
         self._ending: list[Connection] = []
-        self._speaking: dict[int, Connection] = {}
+        self._with_output: dict[int, Connection] = {}
         """The connections that have pending output in their `out` buffer."""
         self._direct: dict[int, Connection] = {}
         """The open connections of version 4 or 5 whose requests go to the lock table.
@@ -305,7 +307,7 @@ class BaseDispatcher(Inspectable):
         self.welcomed[connection.kind] += 1
         self.by_secret[connection.secret] += 1
         connection.out.append(welcome.frame)
-        self._speaking[connection.number] = connection
+        self._with_output[connection.number] = connection
         self._connected(connection, link)
         self._watch_silence(connection)
         self._event("connected", **named(connection))
@@ -333,7 +335,7 @@ class BaseDispatcher(Inspectable):
             self.handshake_failures[reason] += 1
         if reason not in ("drained", "too_many_connections"):
             self._event(reason, text=closing.text, **named(connection, rival))
-        self._close_with(connection, reason, connection.session.last_words(closing))
+        self._close_with(connection, reason, connection.session.close_frame(closing))
 
     def _close_with(self, connection: Connection, reason: str, last_bytes: bytes) -> None:
         connection.last_bytes = last_bytes
@@ -386,15 +388,15 @@ class BaseDispatcher(Inspectable):
             self._ungreeted.clear()
             self._early_outputs.clear()
         direct = self._direct
-        speaking = self._speaking
+        with_output = self._with_output
         for number, reply in replies:
-            if number in direct and number not in speaking:
+            if number in direct and number not in with_output:
                 sent += len(reply)
                 outputs.append(new_output((number, reply, "no")))
             elif (connection := self.connections.get(number)) is not None:
                 connection.out.append(reply)
-                speaking[number] = connection
-        if speaking or self._ending:
+                with_output[number] = connection
+        if with_output or self._ending:
             others = self._buffered_outputs() + self._last_outputs()
             sent += sum([len(output.data) for output in others])
             outputs += others
@@ -404,13 +406,13 @@ class BaseDispatcher(Inspectable):
     def _buffered_outputs(self) -> list[Output]:
         """Empty the `out` buffers, except those of connections that are closing."""
         outputs = []
-        for number, connection in self._speaking.items():
+        for number, connection in self._with_output.items():
             if connection.state is not ENDING:
                 data = connection.session.render(connection.out)
                 connection.out.clear()
                 if data:
                     outputs.append(new_output((number, data, "no")))
-        self._speaking.clear()
+        self._with_output.clear()
         return outputs
 
     def _last_outputs(self) -> list[Output]:
@@ -427,7 +429,7 @@ class BaseDispatcher(Inspectable):
             data = connection.last_bytes
             if connection.link is not None:
                 if connection.close_reason in ("drained", "access_changed"):
-                    data = connection.session.farewell(self._authority.leader)
+                    data = connection.session.drain_frame(self._authority.leader)
                 data = connection.session.render(connection.out) + data
             how = "now" if connection.close_reason == "slow_reader" else "linger"
             outputs.append(new_output((connection.number, data, how)))
@@ -447,7 +449,7 @@ class BaseDispatcher(Inspectable):
             connection.timer = None
 
     def _watch_silence(self, connection: Connection) -> None:
-        if connection.session.silent_is_dead:
+        if connection.session.has_idle_timeout:
             allowed = c.SILENCE_KEEPALIVES * self._authority.keepalive_s * SECOND
             self._set_timer(connection, connection.heard_ns + allowed)
         else:

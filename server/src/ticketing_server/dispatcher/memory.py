@@ -116,7 +116,7 @@ class MemoryDispatcher(BaseDispatcher):
         if commands:
             self._inbox.add(link.number, commands)
         if connection.out:
-            self._speaking[link.number] = connection
+            self._with_output[link.number] = connection
         if closing is not None:
             self._close(connection, closing)
 
@@ -124,7 +124,7 @@ class MemoryDispatcher(BaseDispatcher):
         """Answer pings, and close the connection if a frame is invalid."""
         if pongs:
             fed.out.append(pongs)
-            self._speaking[fed.number] = fed
+            self._with_output[fed.number] = fed
         if invalid:
             # The inbox only reports that the frame is invalid. Parse it here to find out why.
             bad = wire.split(invalid, [], fed.session.version).bad

@@ -9,8 +9,8 @@ from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import ClusterStatus
 from ticketing_server.driver.peers.transport import Peers
 from ticketing_server.raft.core import Raft
-from ticketing_server.raft.giving_way import LATE, UNDELIVERED
 from ticketing_server.raft.state import LEADER
+from ticketing_server.raft.step_down import LATE, UNDELIVERED
 from ticketing_server.raft.timing import MS, Timing
 from ticketing_server.settings.values import show_duration
 
@@ -20,7 +20,7 @@ _SKEW_CHECKS = 3
 """The difference must last, because a node that was suspended reads old times from its peers."""
 SLOW_PEER_NS = 150 * MS
 """A round trip is reported from this length on."""
-_AGAIN_NS = 60_000 * MS
+_REPEAT_NS = 60_000 * MS
 _MTU = (
     "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels"
 )
@@ -45,7 +45,7 @@ def too_far(peers: Peers, status: ClusterStatus, raft: Raft) -> str:
     else:
         delay_ns = peers.to_majority_ns(status.leader_slot)
         who = "the leader"
-        is_too_far = delay_ns >= timing.confirmed_for_ns + extra_ns and status.role != LEADER
+        is_too_far = delay_ns >= timing.leader_lease_ns + extra_ns and status.role != LEADER
     if not is_too_far:
         return ""
     return f"the round trip between {who} and a majority is too long: {_limit(timing)}"
@@ -78,17 +78,17 @@ class NetworkHealth:
         raft = self._node.raft
         for slot, delay_ns in peers.round_trips_ns().items():
             is_over = delay_ns > raft.timing.round_trip_max_ns + raft.timer.extra_ns
-            if delay_ns >= SLOW_PEER_NS and self._is_due(("slow", slot, is_over), now_ns):
+            if delay_ns >= SLOW_PEER_NS and self._claim_warning(("slow", slot, is_over), now_ns):
                 text = f"the round trip to slot {slot} takes {delay_ns // MS} ms"
                 fields = {"slot": slot, "round_trip_ms": delay_ns // MS}
                 self._log("warning", "peer_slow", fields, f"{text}; {_limit(raft.timing)}")
         for cut_off in map(self._node.members.slot_of, raft.cut_off):
-            if cut_off is not None and self._is_due(("cut off", cut_off, True), now_ns):
+            if cut_off is not None and self._claim_warning(("cut off", cut_off, True), now_ns):
                 text = f"slot {cut_off} answers heartbeats, but receives no log entries; {_MTU}"
                 self._log("warning", "entries_not_received", {"slot": cut_off}, text)
-        if raft.setbacks.last_ns != self._stepped_down_ns:
-            self._stepped_down_ns = raft.setbacks.last_ns
-            self._log_step_down(raft.setbacks.cause)
+        if raft.campaign_backoff.last_ns != self._stepped_down_ns:
+            self._stepped_down_ns = raft.campaign_backoff.last_ns
+            self._log_step_down(raft.campaign_backoff.cause)
 
     def _log_step_down(self, cause: str) -> None:
         text = "this leader gave way, because a majority answered its heartbeats"
@@ -99,8 +99,8 @@ class NetworkHealth:
             text = f"{text} too late; check the round trips to its peers, and its CPU"
             self._log("warning", "peer_slow", {}, text)
 
-    def _is_due(self, what: tuple[str, int, bool], now_ns: int) -> bool:
-        is_due = what not in self._warned_ns or now_ns - self._warned_ns[what] >= _AGAIN_NS
+    def _claim_warning(self, what: tuple[str, int, bool], now_ns: int) -> bool:
+        is_due = what not in self._warned_ns or now_ns - self._warned_ns[what] >= _REPEAT_NS
         if is_due:
             self._warned_ns[what] = now_ns
         return is_due

@@ -23,9 +23,9 @@ from ticketing_server.dispatcher.interface import Output
 from ticketing_server.driver.clock import clock_ns
 from ticketing_server.driver.descriptors import explain
 from ticketing_server.driver.disk.opening import lock_directory
+from ticketing_server.driver.disk.overlay_directory import OverlayDirectory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_snapshot
 from ticketing_server.driver.disk.space import Space
-from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.driver.disk.writer import Events, LogGone, Writer
 from ticketing_server.driver.network_health import LogEvent
 from ticketing_server.driver.node_health import NodeHealth
@@ -110,7 +110,7 @@ class NodeDriver:
         self._path: Path = settings.data_dir
         self._directory = lock_directory(self._path, only_check=only_check)
         try:
-            directory = UntouchedDirectory(self._directory) if only_check else self._directory
+            directory = OverlayDirectory(self._directory) if only_check else self._directory
             self._store, self._identity, self.node, self.is_new = open_node(settings, directory)
         except BaseException:
             self._directory.close()
@@ -134,7 +134,7 @@ class NodeDriver:
         self.wal_bytes = self._store.wal_bytes
         """The size of the log on disk. It is updated every few seconds."""
         self._space = Space(self._directory.free_bytes)
-        self._store.room = self._space.for_segment
+        self._store.spare_bytes_max = self._space.for_segment
         self._disk_free_bytes = self._space.left()
 
     # Starting and stopping
@@ -299,7 +299,7 @@ class NodeDriver:
     @property
     def wal_room_bytes(self) -> int:
         """How much more the log may grow, by its limit and by the disk."""
-        return min(self.node.log_room.left, self._disk_free_bytes)
+        return min(self.node.log_usage.free_bytes, self._disk_free_bytes)
 
     def _on_synced(self, number: int, took_s: float) -> None:
         self.fsyncs.add(int(took_s * 1e9))

@@ -91,7 +91,7 @@ def save_address_space() -> None:
         ctypes.CDLL(None).mallopt(_M_ARENA_MAX, 1)
 
 
-def freeze_what_stays(phase: str, info: Mapping[str, int]) -> None:
+def freeze_survivors(phase: str, info: Mapping[str, int]) -> None:
     """A `gc.callbacks` hook that excludes long-lived objects from garbage collection.
 
     It freezes the objects that survive each full collection. Otherwise, every full collection would
@@ -105,7 +105,7 @@ def freeze_what_stays(phase: str, info: Mapping[str, int]) -> None:
 def leaves_no_cycles(loop: asyncio.AbstractEventLoop) -> bool:
     """Return whether closed connections are freed without the garbage collector.
 
-    If they need the garbage collector, `freeze_what_stays` would keep them in memory forever.
+    If they need the garbage collector, `freeze_survivors` would keep them in memory forever.
     Neither the server nor uvloop creates reference cycles, but asyncio's transports do.
     """
     return type(loop).__module__.partition(".")[0] == "uvloop"

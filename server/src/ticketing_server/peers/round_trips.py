@@ -30,7 +30,7 @@ class RoundTrip:
         return min(self._samples_ns) if len(self._samples_ns) == SAMPLES else None
 
     @property
-    def lately_ns(self) -> int | None:
+    def recent_ns(self) -> int | None:
         """The shorter of the last two round trips, which shows a change sooner than `ns`."""
         samples = self._samples_ns
         return min(samples[-1], samples[-2]) if len(samples) > 1 else None
@@ -62,6 +62,6 @@ def of_majority(round_trips_ns: Iterable[int], slots: int) -> int:
     return nearest[-1] if nearest and len(nearest) == slots // 2 else 0
 
 
-def lately_to_majority(peers: Iterable[RoundTrip], slots: int) -> int:
+def recent_to_majority(peers: Iterable[RoundTrip], slots: int) -> int:
     """Return the round trip from which a node derives its timeout extension (`extra_ms`)."""
-    return of_majority((ns for peer in peers if (ns := peer.lately_ns) is not None), slots)
+    return of_majority((ns for peer in peers if (ns := peer.recent_ns) is not None), slots)

@@ -17,14 +17,14 @@ from ticketing_server.protocol.auth import Secrets
 from ticketing_server.protocol.wire import BadFrame, Command
 
 
-class Place(NamedTuple):
+class ModeAndSlot(NamedTuple):
     """The mode and slot that the server announces in the greeting."""
 
     mode: int
     slot: int
 
 
-STANDALONE = Place(c.MODE_STANDALONE, c.SLOT_STANDALONE)
+STANDALONE = ModeAndSlot(c.MODE_STANDALONE, c.SLOT_STANDALONE)
 
 
 class Authority(NamedTuple):
@@ -74,7 +74,7 @@ class Closing(Exception):
         self.delay_ms = delay_ms
 
 
-class Taken(NamedTuple):
+class Parsed(NamedTuple):
     """Commands read from a connection after the handshake, along with their raw frames."""
 
     frames: bytes
@@ -83,7 +83,7 @@ class Taken(NamedTuple):
     closing: Closing | None
     """An error, or None. If set, the connection is closed after `commands` are handled."""
 
-    def without(self, places: Container[int]) -> Taken:
+    def without(self, places: Container[int]) -> Parsed:
         """Remove the requests at these positions. Pings are frames, but not requests."""
         frames = self.frames
         kept = []
@@ -97,7 +97,7 @@ class Taken(NamedTuple):
                 place += 1
             at = end
         commands = [command for place, command in enumerate(self.commands) if place not in places]
-        return Taken(b"".join(kept), commands, self.closing)
+        return Parsed(b"".join(kept), commands, self.closing)
 
 
 class ClientSession(Protocol):
@@ -110,7 +110,7 @@ class ClientSession(Protocol):
     """The bytes that have been received but not yet parsed."""
     leaves: bool
     """Whether the client's waiters are removed from the queues as soon as the connection ends."""
-    silent_is_dead: bool
+    has_idle_timeout: bool
     """Whether to close the connection after three keep-alive intervals of silence."""
 
     def handshake(self, data: bytes, authority: Authority) -> Welcome | None:
@@ -120,7 +120,7 @@ class ClientSession(Protocol):
         first call to `take`.
         """
 
-    def take(self, data: bytes, out: list[bytes]) -> Taken:
+    def take(self, data: bytes, out: list[bytes]) -> Parsed:
         """Handle data received after the handshake.
 
         If a request can be answered without the lock table, append its reply to `out`.
@@ -132,7 +132,7 @@ class ClientSession(Protocol):
         The replies can come from the lock table or from `take`.
         """
 
-    def last_words(self, closing: Closing) -> bytes:
+    def close_frame(self, closing: Closing) -> bytes:
         """Encode the disconnect reason for the client. The result may be empty."""
 
     def refused(self, frame: bytes) -> bytes:
@@ -141,16 +141,16 @@ class ClientSession(Protocol):
         `frame` comes from the lock table. The result can be empty.
         """
 
-    def farewell(self, leader: bytes = b"") -> bytes:
+    def drain_frame(self, leader: bytes = b"") -> bytes:
         """Return the encoded shutdown notice, which asks the client to disconnect."""
 
-    def know_leader(self, slot: int, address: bytes) -> bytes:
+    def announce_leader(self, slot: int, address: bytes) -> bytes:
         """Record the current leader, and return the notification to send to the client.
 
         Slot 255 means that the leader is unknown.
         """
 
-    def undecided(self) -> bytes:
+    def fail_pending(self) -> bytes:
         """Return a reply for each unanswered request.
 
         The dispatcher calls this when the node loses leadership. Only version 3 clients get these
@@ -158,7 +158,7 @@ class ClientSession(Protocol):
         """
 
 
-SessionFactory = Callable[[bytes, Place], ClientSession]
+SessionFactory = Callable[[bytes, ModeAndSlot], ClientSession]
 """A function that creates a session from random bytes and the server's mode and slot."""
 
 
@@ -168,9 +168,9 @@ class Session:
     __slots__ = ("_entropy", "greeting", "rest", "version")
 
     leaves = False
-    silent_is_dead = True
+    has_idle_timeout = True
 
-    def __init__(self, entropy: bytes, place: Place = STANDALONE) -> None:
+    def __init__(self, entropy: bytes, place: ModeAndSlot = STANDALONE) -> None:
         nonce, self._entropy = entropy[: auth.NONCE_BYTES], entropy[auth.NONCE_BYTES :]
         self.greeting = auth.greeting(place.mode, place.slot, nonce)
         self.version = c.PROTOCOL_VERSION_MIN
@@ -211,19 +211,19 @@ class Session:
         proof = auth.proof(secret, self.greeting, client_nonce, fields, leader)
         return wire.welcome(fields, proof, leader)
 
-    def take(self, data: bytes, out: list[bytes]) -> Taken:
+    def take(self, data: bytes, out: list[bytes]) -> Parsed:
         """Handle incoming request data; see `ClientSession.take`."""
         data = self.rest + data
         commands, used, bad = wire.split(data, out, self.version)
         self.rest = b"" if bad else data[used:]
         closing = None if bad is None else Closing(c.ERROR_BAD_FRAME, bad.text, bad.request_id)
-        return Taken(data[:used], commands, closing)
+        return Parsed(data[:used], commands, closing)
 
     def render(self, out: list[bytes]) -> bytes:
         """Join the lock table's frames, which need no translation."""
         return b"".join(out)
 
-    def last_words(self, closing: Closing) -> bytes:
+    def close_frame(self, closing: Closing) -> bytes:
         """Return an error frame."""
         return wire.error(closing.code, closing.text, closing.request_id)
 
@@ -231,14 +231,14 @@ class Session:
         """Return the table's frame unchanged."""
         return frame
 
-    def farewell(self, leader: bytes = b"") -> bytes:
+    def drain_frame(self, leader: bytes = b"") -> bytes:
         """Return a `leader` frame, which tells the client to reconnect elsewhere."""
         return wire.leader(leader)
 
-    def know_leader(self, slot: int, address: bytes) -> bytes:
-        """Return a leader frame; see `ClientSession.know_leader`."""
+    def announce_leader(self, slot: int, address: bytes) -> bytes:
+        """Return a leader frame; see `ClientSession.announce_leader`."""
         return wire.leader(address)
 
-    def undecided(self) -> bytes:
+    def fail_pending(self) -> bytes:
         """Return b"", because the client resends its unanswered requests."""
         return b""

@@ -20,8 +20,8 @@ from ticketing_server.protocol.session import (
     STANDALONE,
     Authority,
     Closing,
-    Place,
-    Taken,
+    ModeAndSlot,
+    Parsed,
     Welcome,
 )
 from ticketing_server.protocol.wire import Command
@@ -89,9 +89,9 @@ class SessionV3:
 
     version = v3.PROTOCOL_VERSION
     leaves = True
-    silent_is_dead = False
+    has_idle_timeout = False
 
-    def __init__(self, entropy: bytes, place: Place = STANDALONE) -> None:
+    def __init__(self, entropy: bytes, place: ModeAndSlot = STANDALONE) -> None:
         nonce, self._entropy = entropy[: auth.NONCE_BYTES], entropy[auth.NONCE_BYTES :]
         head = v3.PROTOCOL_VERSION.to_bytes(2, "big") + bytes((place.mode, place.slot))
         self.greeting = v3.GREETING_MAGIC + head + nonce
@@ -134,7 +134,7 @@ class SessionV3:
 
     # Requests
 
-    def take(self, data: bytes, out: list[bytes]) -> Taken:
+    def take(self, data: bytes, out: list[bytes]) -> Parsed:
         """Handle incoming request data; see `ClientSession.take`."""
         data = self.rest + data
         commands: list[Command] = []
@@ -150,9 +150,9 @@ class SessionV3:
                 at = end
         except _ProtocolViolation as violation:
             self.rest = b""
-            return Taken(b"", commands, Closing(c.ERROR_BAD_FRAME, str(violation)))
+            return Parsed(b"", commands, Closing(c.ERROR_BAD_FRAME, str(violation)))
         self.rest = data[at:]
-        return Taken(b"", commands, None)
+        return Parsed(b"", commands, None)
 
     def _take(self, op: int, body: bytes, commands: list[Command], out: list[bytes]) -> None:
         """Convert a request to a command, or reject it with an error."""
@@ -174,7 +174,7 @@ class SessionV3:
     # Replies
 
     def render(self, out: list[bytes]) -> bytes:
-        """Translate the lock table's replies to version 3. If `farewell` has been called, also
+        """Translate the lock table's replies to version 3. If `drain_frame` has been called, also
         reject all unanswered requests."""
         data = b"".join(out)
         # The handshake result is not a frame, so it is sent first, without translation.
@@ -214,7 +214,7 @@ class SessionV3:
         token = rest[:_TOKEN_BYTES] if op in _GRANTS else b""
         return _HEADER.pack(op, len(request_id) + len(token)) + request_id + token
 
-    def last_words(self, closing: Closing) -> bytes:
+    def close_frame(self, closing: Closing) -> bytes:
         """Return the `rejected` handshake result if the secret was refused, otherwise b"".
 
         Version 3 has no other way to explain why a connection is being closed.
@@ -227,17 +227,17 @@ class SessionV3:
         """Return b"", because version 3 connections are closed without an error frame."""
         return b""
 
-    def farewell(self, leader: bytes = b"") -> bytes:
+    def drain_frame(self, leader: bytes = b"") -> bytes:
         """Return b"", and make the next `render` call reject all unanswered requests."""
         self._is_draining = True
         return b""
 
-    def know_leader(self, slot: int, address: bytes) -> bytes:
+    def announce_leader(self, slot: int, address: bytes) -> bytes:
         """Return a leader frame, and remember the leader so that requests can be redirected."""
         self._leader_slot = slot
         return _HEADER.pack(v3.REPLY_LEADER, 1) + bytes((slot,))
 
-    def undecided(self) -> bytes:
+    def fail_pending(self) -> bytes:
         """Return an `indeterminate` (outcome unknown) frame for each unanswered request."""
         head = _HEADER.pack(v3.REPLY_INDETERMINATE, len(_NO_ID))
         answers = [head + request_id for request_id, _ in self._unanswered.values()]

@@ -5,7 +5,7 @@ driver tells `core.Raft` what has happened and when, and the core returns what t
 
 - `core` holds the current role of the node, and lists the role transitions.
 - `follower`, `candidate` and `leader` are the roles. The leader uses `members`, `progress`,
-  `rounds` and `giving_way`.
+  `rounds` and `step_down`.
 - `state` is what all roles share: `log`, `configuration`, `saves`, `election_timer` and more.
 - `messages` defines the values that the core receives and returns. `timing` defines all durations
   and windows.

@@ -41,7 +41,7 @@ class Candidate:
         self._takes_pre_votes = is_pre
         self._votes: set[int] | None = None
         """The nodes that voted for this node in its current term, if it campaigns in it."""
-        self._own_vote_save = node.saves.given + 1
+        self._own_vote_save = node.saves.submitted + 1
         """The sequence number of the disk write that records the candidate's vote for itself.
 
         The vote counts only once that write has been synced.
@@ -114,7 +114,7 @@ class Candidate:
             return None
         # A voter's disk is probably as slow as this one, and may have another write to finish.
         took_ns = node.now_ns - self._begun_ns
-        node.timer.postpone(node.now_ns, min(2 * took_ns, node.timing.patience_max_ns))
+        node.timer.postpone(node.now_ns, min(2 * took_ns, node.timing.sync_grace_max_ns))
         return self._count(node.node_id)
 
     def _count(self, voter: int) -> str | None:

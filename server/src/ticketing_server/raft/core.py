@@ -232,7 +232,7 @@ class Raft(NodeState):
     def take(self, now_ns: int) -> Effects:
         """Return the effects that have accumulated since the last `take`."""
         self._observe_time(now_ns)
-        may_apply = self.role != LEADER or self.is_confirmed
+        may_apply = self.role != LEADER or self.has_leader_lease
         effects = self.take_effects(self.commit if may_apply else self.applied)
         effects.elected = self._was_elected
         self._was_elected = False
@@ -252,9 +252,9 @@ class Raft(NodeState):
         return isinstance(self._state, Leader) and self._state.may_propose
 
     @property
-    def is_confirmed(self) -> bool:
+    def has_leader_lease(self) -> bool:
         """Whether this node has the leader lease, and can therefore apply entries."""
-        return isinstance(self._state, Leader) and self._state.is_confirmed(self.now_ns)
+        return isinstance(self._state, Leader) and self._state.has_leader_lease(self.now_ns)
 
     @property
     def transfer_target(self) -> Transfer | None:
@@ -329,13 +329,13 @@ class Raft(NodeState):
     def named_leader(self, now_ns: int) -> int | None:
         """Return the leader's node id, or None if no leader has been heard from recently."""
         if isinstance(self._state, Leader):
-            return self.node_id if self._state.is_confirmed(now_ns) else None
+            return self.node_id if self._state.has_leader_lease(now_ns) else None
         return self.leader if self._hears_leader(now_ns) else None
 
     def _hears_leader(self, now_ns: int) -> bool:
         state = self._state
         heard_ns = state.rounds.confirmed_sent_ns if isinstance(state, Leader) else self.heard_ns
-        return heard_ns is not None and now_ns - heard_ns < self.timing.refusal_ns
+        return heard_ns is not None and now_ns - heard_ns < self.timing.vote_refusal_ns
 
     # Role transitions
 
@@ -376,9 +376,9 @@ class Raft(NodeState):
 
     def _refuses_votes(self) -> bool:
         now_ns, state = self.now_ns, self._state
-        if now_ns < self.promised_until_ns or self._hears_leader(now_ns):
+        if now_ns < self.refuses_votes_until_ns or self._hears_leader(now_ns):
             return True
-        return isinstance(state, Leader) and state.has_promises(now_ns)
+        return isinstance(state, Leader) and state.has_extended_leader_lease(now_ns)
 
     def _on_vote_request(self, message: VoteRequest) -> None:
         # This node may vote even if its own log doesn't list it as a voter. The entry that added it
@@ -387,7 +387,7 @@ class Raft(NodeState):
         # member yet, so it doesn't vote.
         if not self.is_voter and not self.log.last_index:
             return
-        is_recent = self.log.is_as_recent(message.last_index, message.last_term)
+        is_recent = self.log.is_up_to_date(message.last_index, message.last_term)
         if message.term < self.term or (not message.transfer and self._refuses_votes()):
             self.send(self._vote_reply(message, granted=False))
         elif message.pre:

@@ -26,7 +26,7 @@ class ElectionTimer:
         """How long this node's last disk write took."""
         self.extra_ns = 0
         """The timeout extension: how much longer this node waits for a leader on slow links."""
-        self._made_way_term = -1
+        self._deferred_term = -1
         self._withdrew_term = -1
         self._timing = timing
         self._entropy = entropy
@@ -59,9 +59,9 @@ class ElectionTimer:
         This happens only once in each of this node's terms, so that a node that can't win delays
         the election only once.
         """
-        if term != self._made_way_term:
-            self._made_way_term = term
-            sync_grace_ns = min(2 * self.sync_ns, self._timing.patience_max_ns)
+        if term != self._deferred_term:
+            self._deferred_term = term
+            sync_grace_ns = min(2 * self.sync_ns, self._timing.sync_grace_max_ns)
             self.deadline_ns = max(self.deadline_ns, now_ns + sync_grace_ns)
 
     def withdraw(self, now_ns: int, term: int) -> bool:
@@ -92,7 +92,7 @@ class ElectionTimer:
         timing = self._timing
         # Even the node with the lowest slot number adds a short delay. The other nodes may have
         # heard from the leader more recently, and so may not be ready to vote yet.
-        span_ns = timing.gone_span_ns
+        span_ns = timing.leader_gone_span_ns
         delay_ns = span_ns // 10 if is_first else span_ns + self._draw(span_ns)
         if not self.attempts:
             self.deadline_ns = heard_ns + timing.election_min_ns + delay_ns

@@ -56,7 +56,7 @@ class Follower:
         node = self._node
         if peer == node.leader and node.heard_ns is not None:
             others = [member for _, member in node.configuration.members if member != peer]
-            heard_ns = max(node.heard_ns, node.promised_until_ns - node.timing.refusal_ns)
+            heard_ns = max(node.heard_ns, node.refuses_votes_until_ns - node.timing.vote_refusal_ns)
             node.timer.leader_gone(heard_ns, is_first=others[:1] == [node.node_id])
 
     def _hear(self, leader: int) -> None:
@@ -73,8 +73,8 @@ class Follower:
         # timeout extension.
         extra_ns = node.timer.extra_ns if node.stable_index else 0
         if extra_ns:
-            until_ns = node.now_ns + node.timing.refusal_ns + extra_ns
-            node.promised_until_ns = max(node.promised_until_ns, until_ns)
+            until_ns = node.now_ns + node.timing.vote_refusal_ns + extra_ns
+            node.refuses_votes_until_ns = max(node.refuses_votes_until_ns, until_ns)
         node.send(
             HeartbeatReply(
                 node.node_id,
@@ -82,7 +82,7 @@ class Follower:
                 node.term,
                 message.round,
                 None if node.is_full else self._received,
-                bool(node.setbacks.stay_out_ns(node.now_ns)),
+                bool(node.campaign_backoff.backoff_ns(node.now_ns)),
                 self.is_receiving,
                 extra_ns // MS,
             )

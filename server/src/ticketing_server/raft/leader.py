@@ -6,7 +6,6 @@ from collections import deque
 from typing import NamedTuple
 
 from ticketing_server.raft.configuration import decode_member, majority_of
-from ticketing_server.raft.giving_way import LATE, UNDELIVERED
 from ticketing_server.raft.members import next_change
 from ticketing_server.raft.messages import (
     BATCH,
@@ -26,6 +25,7 @@ from ticketing_server.raft.messages import (
 from ticketing_server.raft.progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from ticketing_server.raft.rounds import Rounds
 from ticketing_server.raft.state import FOLLOWER, LEADER, NodeState
+from ticketing_server.raft.step_down import LATE, UNDELIVERED
 from ticketing_server.raft.timing import MS
 
 _COMMITS_TIMED = 8
@@ -63,12 +63,12 @@ class Leader:
         self.rounds = Rounds(node.now_ns)
         self.transfer_target: Transfer | None = None
         self._node = node
-        self._elected_at = log.last_index
+        self._last_index_at_election = log.last_index
         self._base_stamp = log.last_stamp
         self._elected_ns = node.now_ns
         self._noop_index = 0
-        self._why_give_way = ""
-        self._timely_ns = node.now_ns
+        self._step_down_cause = ""
+        self._leader_lease_seen_ns = node.now_ns
         """When a heartbeat reply last found the leader lease running."""
         self._commit_times_ns: deque[int] = deque(maxlen=_COMMITS_TIMED)
         """How long a majority took to sync each of the latest groups of entries."""
@@ -95,8 +95,8 @@ class Leader:
             unheard_ns = now - self.rounds.confirmed_sent_ns
             if unheard_ns >= timing.step_down_ns or self._disk_lags():
                 return FOLLOWER
-            if self._why_give_way:
-                node.setbacks.add(self._why_give_way, now)
+            if self._step_down_cause:
+                node.campaign_backoff.add(self._step_down_cause, now)
                 return FOLLOWER
         transfer = self.transfer_target
         if transfer is not None and now >= transfer.until_ns:
@@ -129,7 +129,7 @@ class Leader:
             needs_snapshot = peer.next <= node.log.base_index
             limit_ns = timing.snapshot_delivery_ns if needs_snapshot else timing.delivery_ns
             is_late = peer.delivery.missing_ns >= limit_ns + slack_ns
-            if is_late and peer.is_heard(node.now_ns, timing):
+            if is_late and peer.is_recently_active(node.now_ns, timing):
                 found.append(node_id)
         return found
 
@@ -140,7 +140,8 @@ class Leader:
         reached = [
             voter
             for voter in node.history.voters - cut_off
-            if voter == node.node_id or self.peers[voter].is_heard(node.now_ns, node.timing)
+            if voter == node.node_id
+            or self.peers[voter].is_recently_active(node.now_ns, node.timing)
         ]
         return bool(cut_off) and len(reached) < node.configuration.majority
 
@@ -151,9 +152,11 @@ class Leader:
         untried = sum(not self.peers[voter].has_given_way for voter in others)
         # If more nodes have failed than the cluster can spare, probably every link is broken.
         is_hopeless = untried < node.configuration.majority
-        is_hopeless = is_hopeless or node.setbacks.had_no_successor(node.heard_ns, node.now_ns)
-        if not is_hopeless or node.now_ns - self._elected_ns >= node.timing.tenure_ns:
-            self._why_give_way = cause
+        is_hopeless = is_hopeless or node.campaign_backoff.had_no_successor(
+            node.heard_ns, node.now_ns
+        )
+        if not is_hopeless or node.now_ns - self._elected_ns >= node.timing.futile_step_down_ns:
+            self._step_down_cause = cause
 
     def wake_ns(self) -> int | None:
         """Return the deadline for the next call to `tick`, or None if no timer is running."""
@@ -188,7 +191,7 @@ class Leader:
             commit = min(node.commit, peer.match)
             node.send(Heartbeat(node.node_id, to, node.term, commit, number))
 
-    def is_confirmed(self, now_ns: int) -> bool:
+    def has_leader_lease(self, now_ns: int) -> bool:
         """Return whether this node has the leader lease, and so is the only leader.
 
         It may apply log entries only while this is true.
@@ -197,13 +200,13 @@ class Leader:
             return True
         if self.transfer_target is not None and self.transfer_target.is_sent:
             return False
-        return self.rounds.confirmed > 0 and self._is_timely(now_ns)
+        return self.rounds.confirmed > 0 and self._is_within_leader_lease(now_ns)
 
-    def _is_timely(self, now_ns: int) -> bool:
+    def _is_within_leader_lease(self, now_ns: int) -> bool:
         age_ns = now_ns - self.rounds.confirmed_sent_ns
-        return age_ns < self._node.timing.confirmed_for_ns or self.has_promises(now_ns)
+        return age_ns < self._node.timing.leader_lease_ns or self.has_extended_leader_lease(now_ns)
 
-    def has_promises(self, now_ns: int) -> bool:
+    def has_extended_leader_lease(self, now_ns: int) -> bool:
         """Return whether a majority's heartbeat replies, with their extensions, still count.
 
         Only current voters count, because two membership changes could replace the majority that
@@ -211,7 +214,7 @@ class Leader:
         """
         node = self._node
         promised = sum(
-            voter == node.node_id or now_ns < self.peers[voter].confirms_until_ns
+            voter == node.node_id or now_ns < self.peers[voter].leader_lease_until_ns
             for voter in node.history.voters
         )
         return promised >= node.configuration.majority
@@ -228,17 +231,17 @@ class Leader:
         peer.has_given_way = message.has_given_way
         if (sent_ns := self.rounds.sent_ns(message.round)) is not None:
             extra_ns = min(message.extra_ms * MS, node.timing.extra_max_ns)
-            until_ns = sent_ns + node.timing.confirmed_for_ns + extra_ns
-            peer.confirms_until_ns = max(peer.confirms_until_ns, until_ns)
-        if self._is_timely(node.now_ns):
-            self._timely_ns = node.now_ns
-        if node.now_ns - self._timely_ns >= node.timing.late_for_ns:
+            until_ns = sent_ns + node.timing.leader_lease_ns + extra_ns
+            peer.leader_lease_until_ns = max(peer.leader_lease_until_ns, until_ns)
+        if self._is_within_leader_lease(node.now_ns):
+            self._leader_lease_seen_ns = node.now_ns
+        if node.now_ns - self._leader_lease_seen_ns >= node.timing.no_leader_lease_max_ns:
             self._request_step_down(LATE)
         elif peer.delivery.missing_ns and self._is_undelivered():
             self._request_step_down(UNDELIVERED)
         if (
             peer.state == SNAPSHOT
-            and node.now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns
+            and node.now_ns - peer.snapshot_ns >= node.timing.snapshot_retry_ns
         ):
             # The peer is alive but hasn't acknowledged the snapshot, perhaps because its disk was
             # full. Probe it again, so that the snapshot is resent if necessary.
@@ -274,7 +277,7 @@ class Leader:
     def may_propose(self) -> bool:
         """Whether `propose` is currently accepting commands."""
         node = self._node
-        unsynced = node.log.last_index - max(node.stable_index, self._elected_at)
+        unsynced = node.log.last_index - max(node.stable_index, self._last_index_at_election)
         return (
             not node.is_full
             and self._noop_index > 0
@@ -363,7 +366,7 @@ class Leader:
     def _on_append_reply(self, message: AppendReply) -> None:
         log = self._node.log
         peer = self.peers[message.sender]
-        if not message.accepted and peer.has_forgotten(message.index, message.round):
+        if not message.accepted and peer.has_lost_entries(message.index, message.round):
             peer.mark_reverted()
             return
         self._heard_from(message)
@@ -417,14 +420,16 @@ class Leader:
         fit = [
             (not peer.has_given_way, peer.match, voter)
             for voter, peer in self.peers.items()
-            if voter in node.history.voters and peer.is_heard(node.now_ns, node.timing)
+            if voter in node.history.voters and peer.is_recently_active(node.now_ns, node.timing)
         ]
         if target is None and fit:
             target = max(fit)[-1]
         if target not in {voter for *_, voter in fit}:
             return None
         # The target must sync the remaining entries, which takes a while if all disks are slow.
-        sync_grace_ns = min(2 * min(self._commit_times_ns, default=0), node.timing.patience_max_ns)
+        sync_grace_ns = min(
+            2 * min(self._commit_times_ns, default=0), node.timing.sync_grace_max_ns
+        )
         until_ns = node.now_ns + node.timing.transfer_ns + sync_grace_ns
         self.transfer_target = Transfer(target, until_ns, False)
         self._try_send_timeout_now()

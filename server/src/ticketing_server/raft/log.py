@@ -126,7 +126,7 @@ class Log:
         self.base_term = term
         self._base_stamp = stamp
 
-    def is_as_recent(self, last_index: int, last_term: int) -> bool:
+    def is_up_to_date(self, last_index: int, last_term: int) -> bool:
         """Return whether another log is at least as up to date as this one.
 
         `last_index` and `last_term` describe the other log's last entry.

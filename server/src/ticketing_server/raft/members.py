@@ -17,7 +17,9 @@ def next_change(node: NodeState, peers: dict[int, Progress]) -> tuple[int, bytes
     """
     held = node.configuration
     heard = {node.node_id}
-    heard.update(other for other, peer in peers.items() if peer.is_heard(node.now_ns, node.timing))
+    heard.update(
+        other for other, peer in peers.items() if peer.is_recently_active(node.now_ns, node.timing)
+    )
     for learner, peer in peers.items():
         if learner in held.voters or peer.slot is None or learner not in heard:
             continue

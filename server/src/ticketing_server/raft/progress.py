@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from ticketing_server.raft.giving_way import Delivery
 from ticketing_server.raft.messages import Entry, Snapshot
+from ticketing_server.raft.step_down import Delivery
 from ticketing_server.raft.timing import Timing, Windows
 
 PROBE = "probe"
@@ -54,7 +54,7 @@ class Progress:
         """
         self.answered = False
         """Whether the peer has replied in this term, and isn't reverted."""
-        self.confirms_until_ns = 0
+        self.leader_lease_until_ns = 0
         """Until when the peer supports the leader lease, including its timeout extension."""
         self.paused = False
         """Whether the leader must wait for a reply before sending another probe."""
@@ -86,9 +86,9 @@ class Progress:
             and self._inflight_bytes < windows.bytes
         )
 
-    def is_heard(self, now_ns: int, timing: Timing) -> bool:
+    def is_recently_active(self, now_ns: int, timing: Timing) -> bool:
         """Return whether the peer has replied recently."""
-        return self.answered and now_ns - self.heard_ns < timing.refusal_ns
+        return self.answered and now_ns - self.heard_ns < timing.vote_refusal_ns
 
     def heard_round(self, number: int) -> None:
         """Handle the reply to a heartbeat. If the heartbeat is newer than the last probe, allow
@@ -125,7 +125,7 @@ class Progress:
             self._reset_to(REPLICATE, self.match + 1)
         return has_advanced
 
-    def has_forgotten(self, index: int, round_: int) -> bool:
+    def has_lost_entries(self, index: int, round_: int) -> bool:
         """Return whether rejecting an `Append` proves that the peer has lost acknowledged entries.
 
         `index` and `round_` are the rejected message's `prev_index` and round. The round tells a

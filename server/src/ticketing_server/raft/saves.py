@@ -42,7 +42,7 @@ class Saves:
         """`stable_index` is the index of the last entry that was read from disk."""
         self.stable_index = stable_index
         """All log entries up to this index are on disk."""
-        self.given = 0
+        self.submitted = 0
         """The sequence number of the last write issued to the driver."""
         self.done = 0
         """The sequence number of the last write that is on disk."""
@@ -52,7 +52,7 @@ class Saves:
         """Return the age of the oldest pending write, or 0 if no write is pending."""
         return now_ns - self._pending[0].begun_ns if self._pending else 0
 
-    def give(
+    def submit(
         self,
         hard_state: HardState | None,
         snapshot: Snapshot | None,
@@ -60,7 +60,7 @@ class Saves:
         now_ns: int,
     ) -> Save:
         """Create a `Save` with the next sequence number."""
-        self.given += 1
+        self.submitted += 1
         first = self.stable_index + 1
         last = self.stable_index
         if entries:
@@ -70,17 +70,17 @@ class Saves:
         self.stable_index = min(self.stable_index, first - 1)
         writes = bool(entries) or snapshot is not None
         self._pending.append(
-            _Pending(self.given, first if writes else 0, last if writes else 0, now_ns)
+            _Pending(self.submitted, first if writes else 0, last if writes else 0, now_ns)
         )
-        return Save(self.given, hard_state, snapshot, entries)
+        return Save(self.submitted, hard_state, snapshot, entries)
 
     def synced(self, number: int) -> None:
         """Record that all writes up to sequence number `number` are on disk.
 
         Raise `ValueError` if no write with this number has been issued.
         """
-        if number > self.given:
-            raise ValueError(f"save {number} was never requested; the last one is {self.given}")
+        if number > self.submitted:
+            raise ValueError(f"save {number} was never requested; the last one is {self.submitted}")
         self.done = max(self.done, number)
         reached = self.stable_index
         while self._pending and self._pending[0].number <= number:

@@ -13,7 +13,6 @@ from ticketing_server.raft.configuration import (
     decode_member,
 )
 from ticketing_server.raft.election_timer import ElectionTimer
-from ticketing_server.raft.giving_way import Setbacks
 from ticketing_server.raft.log import Log
 from ticketing_server.raft.messages import (
     ADD,
@@ -26,6 +25,7 @@ from ticketing_server.raft.messages import (
     Snapshot,
 )
 from ticketing_server.raft.saves import Save, Saves
+from ticketing_server.raft.step_down import CampaignBackoff
 from ticketing_server.raft.timing import Timing, Windows
 
 FOLLOWER = "follower"
@@ -131,18 +131,18 @@ class NodeState:
             self._configure(entry)
         self.now_ns = now_ns
         self.timer = ElectionTimer(timing, entropy, now_ns)
-        self.promised_until_ns = now_ns + timing.refusal_ns
+        self.refuses_votes_until_ns = now_ns + timing.vote_refusal_ns
         """Until this time, a leader may rely on this node to neither vote nor campaign.
 
         A node with a log may have promised the longest timeout extension just before it stopped.
         """
         if self.log.last_index:
-            self.promised_until_ns += timing.extra_max_ns
+            self.refuses_votes_until_ns += timing.extra_max_ns
             self.timer.postpone(now_ns, timing.extra_max_ns)
-        self.setbacks = Setbacks(timing)
+        self.campaign_backoff = CampaignBackoff(timing)
         self.saves = Saves(self.log.last_index)
-        self._saved_hard = restored.hard_state
-        self._hard_save = 0
+        self._saved_hard_state = restored.hard_state
+        self._hard_state_save = 0
         """The sequence number of the last write that contains the term and vote."""
         self._unsaved_from = self.log.last_index + 1
         self._installed: Snapshot | None = None
@@ -188,16 +188,16 @@ class NodeState:
     @property
     def is_saving_vote(self) -> bool:
         """Whether the current term or vote is still on its way to the disk."""
-        return self.saves.done < self._hard_save
+        return self.saves.done < self._hard_state_save
 
     def poll_election_timer(self) -> bool:
         """Return whether this node must start an election now, because there is no leader."""
         if not self.is_voter:
             return False
         may_campaign = self.may_campaign and not self.sync_hangs() and not self.is_saving_vote
-        if self.setbacks.is_backing_off(self.heard_ns, self.now_ns):
+        if self.campaign_backoff.is_backing_off(self.heard_ns, self.now_ns):
             may_campaign = False
-        if self.now_ns < self.promised_until_ns:
+        if self.now_ns < self.refuses_votes_until_ns:
             may_campaign = False
         return self.timer.expire(self.now_ns, may_campaign=may_campaign)
 
@@ -280,19 +280,19 @@ class NodeState:
         return bool(self._now or self._after) or self.commit > self.applied
 
     def _take_save(self) -> Save | None:
-        hard = self._saved_hard
+        hard = self._saved_hard_state
         if hard != (self.term, self.vote):
             hard = HardState(self.term, self.vote)
         first = self._unsaved_from
         entries = self.log.slice(first) if first <= self.log.last_index else ()
-        if hard == self._saved_hard and not entries and self._installed is None:
+        if hard == self._saved_hard_state and not entries and self._installed is None:
             return None
-        save = self.saves.give(
-            None if hard == self._saved_hard else hard, self._installed, entries, self.now_ns
+        save = self.saves.submit(
+            None if hard == self._saved_hard_state else hard, self._installed, entries, self.now_ns
         )
         if save.hard_state is not None:
-            self._hard_save = save.number
-        self._saved_hard = hard
+            self._hard_state_save = save.number
+        self._saved_hard_state = hard
         self._installed = None
         self._unsaved_from = self.log.last_index + 1
         return save
@@ -302,8 +302,8 @@ class NodeState:
         effects = Effects(self._take_save(), self._now)
         self._now = []
         if self._after:
-            effects.after = self.saves.given
-            if self.saves.done == self.saves.given:
+            effects.after = self.saves.submitted
+            if self.saves.done == self.saves.submitted:
                 effects.now += self._after
             else:
                 effects.after_sync = self._after

@@ -11,7 +11,7 @@ MS = 1_000_000
 class Timing:
     """Raft timing parameters, in nanoseconds.
 
-    They must satisfy `confirmed_for_ns` < `refusal_ns` <= `election_min_ns`.
+    They must satisfy `leader_lease_ns` < `vote_refusal_ns` <= `election_min_ns`.
     Otherwise, a leader could still answer clients after another node has been elected.
     """
 
@@ -21,7 +21,7 @@ class Timing:
     """The shortest election timeout."""
     election_span_ns: int = 400 * MS
     """The maximum random jitter added to `election_min_ns` to give the election timeout."""
-    gone_span_ns: int = 100 * MS
+    leader_gone_span_ns: int = 100 * MS
     """The interval used to stagger elections after the connection to the leader is lost.
 
     A lost connection usually means that the leader has stopped. Of the remaining nodes, the one
@@ -32,9 +32,9 @@ class Timing:
     """How long a candidate waits before retrying. The delay doubles with each attempt."""
     retry_span_ns: int = 100 * MS
     """The maximum random jitter added to `retry_min_ns`. Both double with each attempt."""
-    refusal_ns: int = 400 * MS
+    vote_refusal_ns: int = 400 * MS
     """How long a node rejects vote requests after hearing from a leader, on fast links."""
-    confirmed_for_ns: int = 350 * MS
+    leader_lease_ns: int = 350 * MS
     """The length of the leader lease on fast links.
 
     It starts when a heartbeat that a majority then acknowledges was *sent*.
@@ -62,7 +62,7 @@ class Timing:
     """A write may have to wait for several others, so the factor must be greater than 2."""
     sync_dead_ns: int = 15_000 * MS
     """The time after which a leader gives up on its disk, however slow the other disks are."""
-    patience_max_ns: int = 4_000 * MS
+    sync_grace_max_ns: int = 4_000 * MS
     """The longest grace period that an election or a leadership transfer allows for slow disks."""
     stall_ns: int = 200 * MS
     """If the Raft core isn't called for this long, it assumes that the process has stalled."""
@@ -72,7 +72,7 @@ class Timing:
     In the first phase, the target node catches up with the leader's log. In the second, it is
     elected.
     """
-    snapshot_again_ns: int = 60_000 * MS
+    snapshot_retry_ns: int = 60_000 * MS
     """How long a live peer may receive nothing of a snapshot before the leader sends it again."""
     replace_ns: int = 10_000 * MS
     """How long a member must be unresponsive before a learner replaces it."""
@@ -82,15 +82,15 @@ class Timing:
     """The round trips that are added to `delivery_ns`, because TCP starts a large write slowly."""
     snapshot_delivery_ns: int = 10_000 * MS
     """Takes the place of `delivery_ns` for a peer that needs a snapshot."""
-    late_for_ns: int = 2_000 * MS
+    no_leader_lease_max_ns: int = 2_000 * MS
     """How long a leader stays while every acknowledgement comes too late for a leader lease."""
-    stay_out_ns: int = 4_000 * MS
+    backoff_ns: int = 4_000 * MS
     """The campaign back-off of a node that has stepped down because it couldn't serve."""
-    stay_out_max_ns: int = 32_000 * MS
+    backoff_max_ns: int = 32_000 * MS
     """The campaign back-off doubles each time that the node steps down, up to this limit."""
-    setback_ns: int = 600_000 * MS
+    backoff_reset_ns: int = 600_000 * MS
     """How long after stepping down a node forgets its campaign back-off."""
-    tenure_ns: int = 60_000 * MS
+    futile_step_down_ns: int = 60_000 * MS
     """How long a leader stays, although it can't serve, if other leaders did no better."""
 
     @property
@@ -99,7 +99,7 @@ class Timing:
 
         The followers' timeout extension comes on top.
         """
-        return self.confirmed_for_ns - self.heartbeat_ns
+        return self.leader_lease_ns - self.heartbeat_ns
 
 
 @dataclass(frozen=True, slots=True)

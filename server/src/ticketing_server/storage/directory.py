@@ -32,7 +32,7 @@ class UnusableDirectory(Exception):
 class Directory(Protocol):
     """A directory. Operating system errors, such as a missing file, are raised as `OSError`.
 
-    After a power failure, any sector written since the last `sync` may be intact, lost or damaged.
+    After a power failure, any bytes changed since the last `sync` may be intact, lost or damaged.
     Any file creations, renames or deletions since the last `sync_directory` may also be undone.
     """
 

@@ -115,9 +115,9 @@ class Store:
 
         The hook returns a function that waits for the task to finish.
         """
-        self.room: Callable[[], int] = lambda: sizes.largest
+        self.spare_bytes_max: Callable[[], int] = lambda: sizes.largest
         """A hook that returns the size of the largest segment that may be prepared."""
-        self.outwait: Callable[[OSError], bool] = lambda _: False
+        self.wait_to_retry: Callable[[OSError], bool] = lambda _: False
         """A hook for errors with a file that nothing refers to yet, but that a write needs.
 
         If the hook returns true, the file is made anew.
@@ -198,7 +198,7 @@ class Store:
             snapshot = saves[0].snapshot
             if snapshot is None:
                 raise ValueError("a snapshot file must come with the save that installs it")
-            mark = self.patiently(partial(self.stage_snapshot, snapshot, install))
+            mark = self.with_retries(partial(self.stage_snapshot, snapshot, install))
         if any(save.snapshot is not None for save in saves[mark is not None :]):
             raise ValueError("a save with a snapshot must begin a group and include its file")
         need = sum(ENTRY_OVERHEAD + len(entry.payload) for s in saves for entry in s.entries)
@@ -289,13 +289,13 @@ class Store:
         """
         self._update_identity(self.identity._replace(cluster_id=cluster_id))
 
-    def patiently(self, make_file: Callable[[], _T]) -> _T:
-        """Make a file that nothing refers to yet, as often as `outwait` allows."""
+    def with_retries(self, make_file: Callable[[], _T]) -> _T:
+        """Make a file that nothing refers to yet, as often as `wait_to_retry` allows."""
         while True:
             try:
                 return make_file()
             except OSError as error:
-                if not self.outwait(error):
+                if not self.wait_to_retry(error):
                     raise
 
     def prepare(self) -> None:
@@ -448,11 +448,11 @@ class Store:
     def _roll_segment(self, need: int) -> None:
         self._wait_for_spare()
         if self._spare_bytes < need:
-            # The log waits for this file, so `room` doesn't limit its size.
-            self.patiently(partial(self._make_spare, max(need, self._sizes.first)))
+            # The log waits for this file, so `spare_bytes_max` doesn't limit its size.
+            self.with_retries(partial(self._make_spare, max(need, self._sizes.first)))
         self._segment += 1
         # The new name may need a new block in the directory.
-        self.patiently(partial(self.directory.rename, SPARE, segment_name(self._segment)))
+        self.with_retries(partial(self.directory.rename, SPARE, segment_name(self._segment)))
         self.directory.sync_directory()
         self._capacity = self._spare_bytes - SECTOR
         self._spare_bytes = 0
@@ -476,7 +476,7 @@ class Store:
         """Create the next segment, falling back to the minimum size if disk space is short."""
         try:
             shortage = OSError(errno.ENOSPC, "No space left on device")
-            bytes_max = self.room()
+            bytes_max = self.spare_bytes_max()
             for size in sorted({self._next_segment_bytes(), self._sizes.first}, reverse=True):
                 try:
                     if size <= bytes_max:
@@ -506,7 +506,7 @@ class Store:
 
     def _update_identity(self, identity: Identity) -> None:
         if identity != self.identity:
-            self.patiently(partial(write_identity, self.directory, identity))
+            self.with_retries(partial(write_identity, self.directory, identity))
             self.identity = identity
 
 

@@ -54,7 +54,7 @@ class Deadlines(Generic[OrderT, ItemT]):
     def __init__(self, due_ns: Callable[[ItemT], int]) -> None:
         self._due_ns = due_ns
         self._opened = -1
-        self.by_place: dict[int, dict[OrderT, ItemT]] = {}
+        self.by_interval: dict[int, dict[OrderT, ItemT]] = {}
         """The current bucket for each time interval.
 
         Intervals in the distant future have negative keys.
@@ -97,7 +97,7 @@ class Deadlines(Generic[OrderT, ItemT]):
         if interval - self._opened > _NEAR_INTERVALS:
             interval = ~(deadline_ns >> _FAR_BITS)
             begins_ns = ~interval << _FAR_BITS
-        bucket = self.by_place.get(interval)
+        bucket = self.by_interval.get(interval)
         if bucket is not None and len(bucket) < BUCKET_ITEMS:
             return bucket
         if bucket is not None:
@@ -107,11 +107,11 @@ class Deadlines(Generic[OrderT, ItemT]):
         else:
             heappush(self._intervals, (begins_ns, interval))
             self.earliest_ns = min(self.earliest_ns, max(begins_ns, self.floor_ns))
-            if len(self.by_place) > self._sweep_at:
+            if len(self.by_interval) > self._sweep_at:
                 # Leave empty time intervals for the next call to `open` to remove. Removing them
                 # here is unsafe, because the caller may be about to add an item to an empty bucket.
                 self.earliest_ns = 0
-        bucket = self.by_place[interval] = {}
+        bucket = self.by_interval[interval] = {}
         return bucket
 
     def open(self, now_ns: int) -> None:
@@ -120,7 +120,7 @@ class Deadlines(Generic[OrderT, ItemT]):
         for bucket in self._unordered:
             self._sort_bucket(bucket)
         self._unordered.clear()
-        if len(self.by_place) > self._sweep_at:
+        if len(self.by_interval) > self._sweep_at:
             self._sweep()
 
     def first_due(self, now_ns: int) -> int | None:
@@ -188,7 +188,7 @@ class Deadlines(Generic[OrderT, ItemT]):
     def _begin_interval(self, interval: int) -> None:
         for bucket in self._full.pop(interval, ()):
             self._begin(bucket)
-        last = self.by_place.pop(interval)
+        last = self.by_interval.pop(interval)
         self._sort_bucket(last)
         self._begin(last)
 
@@ -234,16 +234,16 @@ class Deadlines(Generic[OrderT, ItemT]):
             bucket.update(items)
 
     def _is_empty(self, interval: int) -> bool:
-        return not self.by_place[interval] and not any(self._full.get(interval, ()))
+        return not self.by_interval[interval] and not any(self._full.get(interval, ()))
 
     def _drop_interval(self, interval: int) -> None:
-        del self.by_place[interval]
+        del self.by_interval[interval]
         self._full.pop(interval, None)
 
     def _sweep(self) -> None:
         """Remove empty time intervals, so that they don't accumulate in memory."""
-        for interval in [interval for interval in self.by_place if self._is_empty(interval)]:
+        for interval in [interval for interval in self.by_interval if self._is_empty(interval)]:
             self._drop_interval(interval)
-        self._intervals = [entry for entry in self._intervals if entry[1] in self.by_place]
+        self._intervals = [entry for entry in self._intervals if entry[1] in self.by_interval]
         heapify(self._intervals)
-        self._sweep_at = max(_SWEEP_BUCKETS_MIN, 2 * len(self.by_place))
+        self._sweep_at = max(_SWEEP_BUCKETS_MIN, 2 * len(self.by_interval))

@@ -10,8 +10,8 @@ from typing import NamedTuple
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.successor import stored_succession
 from ticketing_server.driver.disk.opening import open_store
+from ticketing_server.driver.disk.overlay_directory import OverlayDirectory
 from ticketing_server.driver.disk.real_directory import RealDirectory
-from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.stop_files import refuse_if_stopped
 from ticketing_server.testing import free_ports
@@ -63,7 +63,7 @@ def state_of(path: Path) -> State | None:
     with closing(RealDirectory(path, is_reader=True)) as directory:
         try:
             refuse_if_stopped(directory)
-            opened = open_store(UntouchedDirectory(directory))
+            opened = open_store(OverlayDirectory(directory))
         except UnusableDirectory:
             return None
         entries, succession = opened.restored.entries, stored_succession(opened)

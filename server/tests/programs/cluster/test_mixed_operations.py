@@ -109,7 +109,10 @@ def test_the_leader_shows_a_node_that_is_down_and_its_successor(
 
     def is_silent() -> bool:
         member = PYTHON_TOOL.from_json("status", *at(node))["members"][OTHER]
-        return member["heard_ms_ago"] is None or member["heard_ms_ago"] > Timing().refusal_ns / 1e6
+        return (
+            member["heard_ms_ago"] is None
+            or member["heard_ms_ago"] > Timing().vote_refusal_ns / 1e6
+        )
 
     eventually(is_silent, "the leader misses it")
     for slot in ("2", "3"):

@@ -36,7 +36,7 @@ pub struct Callers {
 
 impl Callers {
     /// Whether the answered clients have mostly come back in time.
-    pub fn are_in_step(&self) -> bool {
+    pub fn are_closed_loop(&self) -> bool {
         self.confidence >= CONFIDENCE_NEEDED
     }
 

@@ -36,7 +36,7 @@ pub(super) fn paused_start(
         0,
         0,
     );
-    replica.table.grace_until = Some(grace_ms * MS);
+    replica.table.pause_end = Some(grace_ms * MS);
     let file = snapshot_file::encode(&replica, &configuration);
     (
         Snapshot {
@@ -59,7 +59,7 @@ pub fn is_founding_pause(until_ns: u64) -> bool {
 pub fn pause_left_ms(replica: &Replica) -> u64 {
     replica
         .table
-        .grace_until
+        .pause_end
         .unwrap_or(0)
         .saturating_sub(replica.stamp)
         / MS
@@ -79,10 +79,10 @@ pub fn set_pause(replica: &mut Replica, grace_ms: u64) {
     if grace_ms > 0 {
         let until_ns = replica.stamp + grace_ms * MS;
         // One more nanosecond keeps this pause from being taken for that of a founding.
-        replica.table.grace_until = Some(until_ns + u64::from(is_founding_pause(until_ns)));
-    } else if replica.table.grace_until.is_some() {
+        replica.table.pause_end = Some(until_ns + u64::from(is_founding_pause(until_ns)));
+    } else if replica.table.pause_end.is_some() {
         // The table ends a pause that is due before it looks at the first request.
-        replica.table.grace_until = Some(replica.stamp);
+        replica.table.pause_end = Some(replica.stamp);
     }
 }
 

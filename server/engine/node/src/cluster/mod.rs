@@ -61,7 +61,7 @@
 //! 2. From a request to an entry: [`serving`], `leadership`, `turn_queue`, `proposals`, `callers`
 //!    and [`entries`].
 //! 3. From an entry to the state: `backlog` and [`replica`].
-//! 4. Compaction and disk usage: `snapshots`, [`snapshot_file`], [`log_room`] and `node/disk.rs`.
+//! 4. Compaction and disk usage: `snapshots`, [`snapshot_file`], [`log_usage`] and `node/disk.rs`.
 //! 5. Bootstrap, upgrades and recovery: [`membership`], [`founding`], `versions` and [`successor`].
 //! 6. Clients that can't reach the leader: [`redirects`] and [`relaying`].
 //! 7. Reports for operators: [`readiness`], [`status`] and [`no_leader`].
@@ -72,7 +72,7 @@ pub mod effects;
 pub mod entries;
 pub mod founding;
 mod leadership;
-pub mod log_room;
+pub mod log_usage;
 pub mod membership;
 pub mod no_leader;
 pub mod node;

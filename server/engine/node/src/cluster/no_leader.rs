@@ -85,28 +85,60 @@ mod tests {
         // Each letter is a slot: a member, an empty node, one with a log but no cluster id yet, or
         // nothing.
         for (nodes, said) in [
-            ("e--", "when all nodes are up, but slots 1 and 2 are unreachable"),
-            ("e-e--", "when all nodes are up, but slots 1, 3 and 4 are unreachable"),
+            (
+                "e--",
+                "when all nodes are up, but slots 1 and 2 are unreachable",
+            ),
+            (
+                "e-e--",
+                "when all nodes are up, but slots 1, 3 and 4 are unreachable",
+            ),
             ("eee", "the cluster is being founded"),
             ("eel", "because slot 2 is not empty"),
-            ("elm", "slot 2 is in a cluster that has no leader to admit this empty node"),
-            ("m--", "cluster 63 and can't reach a majority: slots 1 and 2 are unreachable"),
-            ("m-e", "slot 1 is unreachable; slot 2 is empty, and an empty node has no vote until it has joined"),
+            (
+                "elm",
+                "slot 2 is in a cluster that has no leader to admit this empty node",
+            ),
+            (
+                "m--",
+                "cluster 63 and can't reach a majority: slots 1 and 2 are unreachable",
+            ),
+            (
+                "m-e",
+                "slot 1 is unreachable; slot 2 is empty, and an empty node has no vote until it \
+                 has joined",
+            ),
             ("mmm", "cluster 63, and no leader has been elected yet"),
-            ("ml-", ", and no leader has been elected yet; slot 2 is unreachable"),
-            ("mm---", "can't reach a majority: slots 2, 3 and 4 are unreachable"),
+            (
+                "ml-",
+                ", and no leader has been elected yet; slot 2 is unreachable",
+            ),
+            (
+                "mm---",
+                "can't reach a majority: slots 2, 3 and 4 are unreachable",
+            ),
         ] {
-            let hellos =
-                Vec::from_iter((0..).zip(nodes.chars()).filter(|&(_, kind)| kind != '-').map(|(slot, kind)| PeerHello {
-                    node_id: slot.into(),
-                    slot,
-                    cluster_id: Vec::from_iter((kind == 'm').then_some(b'c')),
-                    is_empty: kind == 'e',
-                    client_address: Vec::new(),
-                    versions: (1, 1),
-                    extras: None,
-                }));
-            let reason = why(0, nodes.len(), &hellos[0].cluster_id, &Vec::from_iter(&hellos[1..]), false);
+            let hellos = Vec::from_iter(
+                (0..)
+                    .zip(nodes.chars())
+                    .filter(|&(_, kind)| kind != '-')
+                    .map(|(slot, kind)| PeerHello {
+                        node_id: slot.into(),
+                        slot,
+                        cluster_id: Vec::from_iter((kind == 'm').then_some(b'c')),
+                        is_empty: kind == 'e',
+                        client_address: Vec::new(),
+                        versions: (1, 1),
+                        extras: None,
+                    }),
+            );
+            let reason = why(
+                0,
+                nodes.len(),
+                &hellos[0].cluster_id,
+                &Vec::from_iter(&hellos[1..]),
+                false,
+            );
             assert!(reason.ends_with(said), "{nodes}: {reason}");
         }
     }

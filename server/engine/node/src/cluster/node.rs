@@ -33,15 +33,16 @@ use crate::Entropy;
 
 const FOUNDED: &str =
     "all nodes were empty, so they have founded a new cluster, which knows no older tickets";
-const TWO_CLUSTERS: &str = "a node of another cluster answers at a peer's address, and neither cluster gives way, so both may \
-    grant the same keys; stop all nodes of one of them";
+const TWO_CLUSTERS: &str =
+    "a node of another cluster answers at a peer's address, and neither cluster gives way, so \
+     both may grant the same keys; stop all nodes of one of them";
 const SNAPSHOT_REJECTED: &str = "the snapshot from this peer was rejected";
 
 /// What is in a snapshot file, or why it can't be used.
 pub type ReadSnapshot = Result<(Snapshot, Replica), String>;
 
 /// What a node gets from its process.
-pub struct Surroundings {
+pub struct NodeEnvironment {
     /// This node's configured limits. The lock table follows those in the leader's `NOOP` instead.
     pub limits: Limits,
     /// The secrets with which clients authenticate.
@@ -80,7 +81,7 @@ pub struct ClusterNode<S> {
     backlog: Backlog,
     snapshots: Snapshots,
     /// The log's disk usage when `check_log_usage` last ran, in eighths of its limit.
-    eighths: u64,
+    used_eighths: u64,
     /// Whether the driver has reported that it can't write more entries. The log's own limit
     /// doesn't set this.
     has_disk_shortage: bool,
@@ -106,17 +107,17 @@ impl<S> ClusterNode<S> {
         settings: NodeSettings,
         mut restored: Restored,
         snapshot: Option<&[u8]>,
-        surroundings: Surroundings,
+        environment: NodeEnvironment,
         now: u64,
     ) -> Result<Self, String> {
-        let Surroundings {
+        let NodeEnvironment {
             limits,
             secrets,
             log,
             jitter,
             ids,
             wall_ms,
-        } = surroundings;
+        } = environment;
         let replica = snapshot_file::restore(restored.snapshot.as_ref(), snapshot)?;
         if settings.is_durable_alone && restored.snapshot.is_none() && restored.entries.is_empty() {
             // A power loss in the first write may keep the vote, which would prevent the founding.
@@ -149,7 +150,7 @@ impl<S> ClusterNode<S> {
             settings,
             raft,
             wall_ms,
-            eighths: 0,
+            used_eighths: 0,
             has_disk_shortage: false,
             leading_term: 0,
             file_to_install: None,
@@ -388,7 +389,7 @@ impl<S> ClusterNode<S> {
             self.install(replica, file);
         }
         if !self.settings.is_durable_alone {
-            let pause = Value::seconds(self.replica().table.grace_until.unwrap_or(0));
+            let pause = Value::seconds(self.replica().table.pause_end.unwrap_or(0));
             self.event(
                 Level::Warning,
                 "cluster_founded",

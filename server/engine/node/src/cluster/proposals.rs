@@ -20,11 +20,11 @@ use crate::SECOND;
 /// a flood needs.
 const PROPOSED_WORK_MAX: usize = 2 * TURN_WORK_MAX;
 /// From this much pending work on, requests are no longer delayed to batch them.
-const GATHERED_WORK: usize = 128;
+const BATCHING_WORK_MAX: usize = 128;
 /// Up to this many entries may be in flight for requests that arrive one by one.
 const SINGLES_MAX: usize = 8;
 /// How long after proposing an entry the node may delay new requests to batch them.
-const GATHER_NS: u64 = 4_000_000;
+const BATCH_DELAY_NS: u64 = 4_000_000;
 
 /// Return Raft's windows, raised so that at least `SINGLES_MAX` entries may be unsynced.
 pub fn widen_windows(windows: Windows) -> Windows {
@@ -72,13 +72,13 @@ impl Proposals {
             return false;
         }
         let is_disk_idle = raft.stable_index() == raft.log.last_index();
-        if self.work + queue.requests >= GATHERED_WORK {
+        if self.work + queue.requests >= BATCHING_WORK_MAX {
             true
-        } else if !callers.are_in_step() {
+        } else if !callers.are_closed_loop() {
             is_disk_idle || self.is_traffic_light()
         } else if !self.in_flight.is_empty() {
             // A second write would only queue behind the first, and split the callers in two.
-            is_disk_idle && raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= GATHER_NS
+            is_disk_idle && raft.cluster_time(raft.now_ns) - raft.log.last_stamp() >= BATCH_DELAY_NS
         } else {
             queue.requests >= callers.expected || raft.now_ns >= callers.until_ns
         }

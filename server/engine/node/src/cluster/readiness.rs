@@ -56,8 +56,8 @@ impl Readiness {
     pub fn why_not(&self, raft: &Raft) -> Option<String> {
         if !raft.is_voter() {
             return Some(format!(
-                "this node is joining the cluster, and has no vote until it has caught up and the node that it \
-                 replaces has been silent for {} s",
+                "this node is joining the cluster, and has no vote until it has caught up and the \
+                 node that it replaces has been silent for {} s",
                 raft.timing.replace_ns as f64 / 1e9
             ));
         }

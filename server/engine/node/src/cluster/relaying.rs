@@ -85,7 +85,7 @@ pub struct Relaying {
 
 impl Relaying {
     /// Record who leads. Another leader may be within everybody's reach, so it ends all marks.
-    pub(super) fn see_leader(&mut self, slot: u8, term: u64, now: u64) {
+    pub(super) fn record_leader(&mut self, slot: u8, term: u64, now: u64) {
         let previous = self.leader.replace((slot, term));
         if previous.is_some_and(|old| old != (slot, term)) {
             self.settled_ns = now + SETTLING_NS;
@@ -215,10 +215,10 @@ mod tests {
             is_marked_after([0, 1000, 2000, 20_000]) && !is_marked_after([0, 1000, 2000, 77_000])
         );
         let mut rules = Relaying::default();
-        rules.see_leader(0, 1, 0);
+        rules.record_leader(0, 1, 0);
         rules.mark("a", 7, 0);
         assert!(!rules.was_stuck("a", 8, 0));
-        rules.see_leader(1, 2, 0);
+        rules.record_leader(1, 2, 0);
         assert!(!rules.was_stuck("a", 7, 0));
     }
 
@@ -249,11 +249,11 @@ mod tests {
         let relays = |rules: &mut Relaying, now| {
             ["a", "b"].map(|host| rules.begin(host, 0, LIMIT, now, 0).is_some())
         };
-        rules.see_leader(0, 1, 0);
+        rules.record_leader(0, 1, 0);
         rules.mark("a", 7, 0);
-        rules.see_leader(0, 1, 0);
+        rules.record_leader(0, 1, 0);
         assert_eq!(relays(&mut rules, 0), [true, false]);
-        rules.see_leader(1, 2, 0);
+        rules.record_leader(1, 2, 0);
         assert_eq!(relays(&mut rules, 0), [false, false]);
         for (now, expected) in [
             (SETTLING_NS - 1, [true, false]),

@@ -118,7 +118,10 @@ impl Replica {
         } = Noop::decode(entry.payload.bytes())?;
         if table_version > TABLE_VERSION {
             let index = entry.index;
-            return Err(format!("entry {index} needs table version {table_version}, this server has {TABLE_VERSION}"));
+            return Err(format!(
+                "entry {index} needs table version {table_version}, this server has \
+                 {TABLE_VERSION}"
+            ));
         }
         if entry.term <= self.table.term {
             return Err(format!(

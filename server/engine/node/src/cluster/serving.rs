@@ -37,9 +37,10 @@ pub const DISK_FULL: &str = "the disk is full";
 pub const LOG_GONE: &str = "the data directory is gone";
 const NOT_LEADING: &str = "this node does not lead; nothing was done";
 const UPGRADE_PENDING: &str =
-    "limits and inspect need every node of the cluster to be upgraded and connected; nothing was done";
+    "limits and inspect need every node of the cluster to be upgraded and connected; nothing was \
+     done";
 /// A client with this many outstanding requests isn't read from.
-const UNDER_WAY_MAX: usize = 128;
+const OUTSTANDING_MAX: usize = 128;
 /// The most bytes to read from a client at a time.
 const LOG_PART_BYTES: usize = 8192;
 /// The same limit while the queue is half full. Only clients with no outstanding requests are then
@@ -172,9 +173,9 @@ impl Mode for Serving {
         let Some(identity) = &connection.identity else {
             return PART_BYTES;
         };
-        match self.queue.under_way(identity.client) {
+        match self.queue.outstanding(identity.client) {
             0 if self.queue.is_half_full() => QUIET_PART_BYTES,
-            requests if requests >= UNDER_WAY_MAX || self.queue.is_half_full() => 0,
+            requests if requests >= OUTSTANDING_MAX || self.queue.is_half_full() => 0,
             _ => LOG_PART_BYTES,
         }
     }
@@ -209,8 +210,9 @@ impl Mode for Serving {
                 .add(identity.client, identity.hello_number, now, host);
         if is_warning_due {
             let text = format!(
-                "a client has come back for {} s, so it probably can't reach the leader; check the leader's firewall \
-                 and --advertise address, or choose another leader with ticketingd admin transfer",
+                "a client has come back for {} s, so it probably can't reach the leader; check \
+                 the leader's firewall and --advertise address, or choose another leader with \
+                 ticketingd admin transfer",
                 RETURNING_NS / SECOND
             );
             let fields = || {
@@ -252,7 +254,7 @@ impl Mode for Serving {
             connection.out.shrink_to_fit();
         }
         if dispatcher.connections[handle].out.len() > before {
-            dispatcher.announce(handle);
+            dispatcher.mark_dirty(handle);
         }
         if !is_valid {
             dispatcher.refuse(
@@ -495,7 +497,7 @@ impl<S> Dispatcher<S, Serving> {
         for run in unsynced.into_iter().chain(self.mode.queue.clear()) {
             match self.handle_of(run.number) {
                 _ if run.kind != batch::FRAMES => self.mode.queue.add(run),
-                Some(handle) if !self.connections[handle].has_said_all() => {
+                Some(handle) if !self.connections[handle].has_last_frame() => {
                     self.refuse_requests(handle, &run)
                 }
                 _ => {}
@@ -610,7 +612,7 @@ impl<S> Dispatcher<S, Serving> {
                 self.mode
                     .redirects
                     .relaying
-                    .see_leader(leader.slot, leadership.raft.term, now);
+                    .record_leader(leader.slot, leadership.raft.term, now);
             }
         }
     }

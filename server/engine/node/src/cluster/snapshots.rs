@@ -9,7 +9,7 @@
 
 use ticketing_table::deadlines::NEVER;
 
-use super::log_room::{LogRoom, LATE, SNAPSHOT_DUE};
+use super::log_usage::{LogUsage, SNAPSHOT_DUE, SNAPSHOT_LATE};
 use super::replica::{Checksum, Replica};
 use super::snapshot_file::IncrementalCopy;
 use super::values::{Compacted, NodeSettings, SnapshotPolicy};
@@ -29,7 +29,7 @@ struct InProgress {
     index: u64,
     /// The live replica's checksum at that entry, which a replay must reproduce.
     checksum: Checksum,
-    /// `LogRoom::position` at that entry.
+    /// `LogUsage::position` at that entry.
     position: u64,
     /// Its file, if the node copies the table itself. The entry may not be on disk yet.
     copy: Option<IncrementalCopy>,
@@ -39,7 +39,7 @@ struct InProgress {
 #[derive(Clone)]
 struct Unstored {
     compacted: Compacted,
-    /// `LogRoom::position` at its last entry.
+    /// `LogUsage::position` at its last entry.
     position: u64,
 }
 
@@ -51,7 +51,7 @@ pub struct Snapshots {
     pub diverged: Option<String>,
     /// A finished snapshot, until it is handed to the driver.
     pub compacted: Option<Compacted>,
-    pub log_usage: LogRoom,
+    pub log_usage: LogUsage,
     /// When to store the latest snapshot again if storing it has failed, or else `NEVER`.
     pub retry_ns: u64,
     policy: SnapshotPolicy,
@@ -88,7 +88,7 @@ impl Snapshots {
             is_requested: false,
             diverged: None,
             compacted: None,
-            log_usage: LogRoom::new(settings.policy, file_bytes, stored_index),
+            log_usage: LogUsage::new(settings.policy, file_bytes, stored_index),
             retry_ns: NEVER,
             policy: settings.policy,
             slot: settings.slot.into(),
@@ -233,7 +233,7 @@ impl Snapshots {
     }
 
     fn begin_if_due(&mut self, raft: &Raft, replica: &mut Replica) {
-        let eighths = self.log_usage.eighths();
+        let used_eighths = self.log_usage.used_eighths();
         let is_unstored = self.unstored.is_some();
         let can_copy = |factor| {
             self.policy
@@ -245,15 +245,15 @@ impl Snapshots {
             self.begin(raft, replica, true);
         } else if self.is_worker_busy || self.in_progress.is_some() {
             // The thread can't keep up with the log. Its result will be discarded.
-            if eighths >= LATE && !is_unstored && can_copy(QUICK_COPY_FACTOR) {
+            if used_eighths >= SNAPSHOT_LATE && !is_unstored && can_copy(QUICK_COPY_FACTOR) {
                 self.begin(raft, replica, true);
             }
         } else if replica.index > raft.snapshot_index()
             && (self.is_requested
-                || (!is_unstored && (eighths >= SNAPSHOT_DUE || self.has_grown())))
+                || (!is_unstored && (used_eighths >= SNAPSHOT_DUE || self.has_grown())))
         {
             let is_from_memory = self.is_log_bad
-                || can_copy(if eighths >= LATE {
+                || can_copy(if used_eighths >= SNAPSHOT_LATE {
                     QUICK_COPY_FACTOR
                 } else {
                     1

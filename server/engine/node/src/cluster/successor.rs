@@ -32,8 +32,8 @@ pub fn stored_succession(opened: &mut Opened) -> std::io::Result<Result<Successi
         Some(Ok(succession)) => succession.of_cluster(&store.identity.cluster_id),
         Some(Err(problem)) => {
             store.notes.push(format!(
-                "{}/{REPLACED_FILE} is damaged ({problem}), so this node can't stop the nodes of the cluster that was \
-                 replaced",
+                "{}/{REPLACED_FILE} is damaged ({problem}), so this node can't stop the nodes of \
+                 the cluster that was replaced",
                 store.directory().label()
             ));
             Succession::default()
@@ -151,12 +151,15 @@ pub(super) fn must_stop(own: &PeerHello, other: &PeerHello) -> Option<Stop> {
         Some(theirs) if lists(&theirs.succession.ousted, own) => stop(StopFile::Replaced),
         Some(_) if lists(&ours.succession.ousted, other) => None,
         Some(_) if is_alone && lists(&ours.succession.pending, other) => stop(StopFile::GaveWay),
-        Some(theirs) if theirs.is_alone == Some(true) && lists(&theirs.succession.pending, own) => None,
+        Some(theirs) if theirs.is_alone == Some(true) && lists(&theirs.succession.pending, own) => {
+            None
+        }
         _ => is_alone.then(|| {
             Stop::from(format!(
-                "{place}, but this node is the only member of another cluster, so both would grant the same locks. If \
-                 that cluster has a leader, move only this node's data directory away, so that it joins. Otherwise, \
-                 stop the other nodes, move their directories away, keep this one, and start this node first"
+                "{place}, but this node is the only member of another cluster, so both would \
+                 grant the same locks. If that cluster has a leader, move only this node's data \
+                 directory away, so that it joins. Otherwise, stop the other nodes, move their \
+                 directories away, keep this one, and start this node first"
             ))
         }),
     }

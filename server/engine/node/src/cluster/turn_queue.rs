@@ -97,7 +97,7 @@ pub struct TurnQueue {
     runs: VecDeque<TurnRun>,
     /// The number of each client's requests that have not been applied yet, from all its
     /// connections.
-    under_way: HashMap<u64, usize>,
+    outstanding: HashMap<u64, usize>,
     /// The clients that used up their quota in entries that are not applied yet, with their
     /// requests there.
     busy: HashMap<u64, usize>,
@@ -112,7 +112,7 @@ impl TurnQueue {
             size: 0,
             work_max,
             runs: VecDeque::new(),
-            under_way: HashMap::new(),
+            outstanding: HashMap::new(),
             busy: HashMap::new(),
             commands: Vec::new(),
         }
@@ -136,7 +136,7 @@ impl TurnQueue {
     }
 
     pub fn add(&mut self, run: TurnRun) {
-        *self.under_way.entry(run.client).or_default() += run.requests;
+        *self.outstanding.entry(run.client).or_default() += run.requests;
         self.requests += run.requests;
         self.size += run.size();
         self.runs.push_back(run);
@@ -155,13 +155,13 @@ impl TurnQueue {
         self.runs.drain(..).collect()
     }
 
-    pub fn under_way(&self, client: u64) -> usize {
-        self.under_way.get(&client).copied().unwrap_or(0)
+    pub fn outstanding(&self, client: u64) -> usize {
+        self.outstanding.get(&client).copied().unwrap_or(0)
     }
 
     /// Return the clients that have outstanding requests, in ascending order.
     pub fn clients(&self) -> Vec<u64> {
-        let mut clients: Vec<u64> = self.under_way.keys().copied().collect();
+        let mut clients: Vec<u64> = self.outstanding.keys().copied().collect();
         clients.sort_unstable();
         clients
     }
@@ -169,7 +169,7 @@ impl TurnQueue {
     /// Reduce the clients' counts after runs are applied or dropped.
     pub fn applied(&mut self, runs: &[TurnRun]) {
         for run in runs {
-            for counts in [&mut self.under_way, &mut self.busy] {
+            for counts in [&mut self.outstanding, &mut self.busy] {
                 match counts.get_mut(&run.client) {
                     Some(count) if *count > run.requests => *count -= run.requests,
                     Some(_) => _ = counts.remove(&run.client),

@@ -64,7 +64,7 @@ pub struct SnapshotPolicy {
     pub trailing: u64,
     /// The limit on the total size of those entries.
     pub trailing_bytes: usize,
-    /// The limit of the log on disk, or twice `files` snapshots if that is more. See `log_room`.
+    /// The limit of the log on disk, or twice `files` snapshots if that is more. See `log_usage`.
     pub log_bytes: usize,
     /// How much of the applied entries' payloads stays in memory, for followers that lag a little.
     pub cached_bytes: usize,

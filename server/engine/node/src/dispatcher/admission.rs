@@ -117,7 +117,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             .limited(now, Level::Debug, "connected", "", || connection.fields());
         M::connected(self, handle, now);
         self.set_timer(handle, now + self.silence_ns());
-        self.announce(handle);
+        self.mark_dirty(handle);
         true
     }
 

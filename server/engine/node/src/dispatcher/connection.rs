@@ -124,11 +124,11 @@ impl<S> Connection<S> {
     }
 
     pub(crate) fn is_closing(&self) -> bool {
-        self.state == State::Ending || self.has_said_all()
+        self.state == State::Ending || self.has_last_frame()
     }
 
     /// Whether the last frame is in the output.
-    pub(crate) fn has_said_all(&self) -> bool {
+    pub(crate) fn has_last_frame(&self) -> bool {
         matches!(self.state, State::Lingering { .. } | State::Closed)
     }
 

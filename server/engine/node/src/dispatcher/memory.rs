@@ -74,7 +74,7 @@ impl Mode for Memory {
                 // A client that only pings is idle, and needs no large buffer.
                 connection.out.shrink_to_fit();
             }
-            dispatcher.announce(handle);
+            dispatcher.mark_dirty(handle);
         }
     }
 

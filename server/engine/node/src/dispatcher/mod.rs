@@ -2,7 +2,7 @@
 //! decides how their requests are executed.
 //!
 //! In each turn, the driver calls `open`, `feed` and `eof`, and then ends the turn in the way of
-//! its mode. After that, it sends the output of each connection that `next_with_news` returns, and
+//! its mode. After that, it sends the output of each connection that `next_dirty` returns, and
 //! reports the result to `wrote`.
 
 mod admission;
@@ -216,7 +216,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.connections[handle].number = self.serial << 32 | u64::from(handle);
         self.handshakes.push(handle);
         self.await_hello(handle, now);
-        self.announce(handle);
+        self.mark_dirty(handle);
         let earlier = self.handshakes.len() - 1;
         if self.is_draining {
             self.refuse(handle, Refusal::new(ERROR_NOT_SERVING, "draining"), now);
@@ -255,7 +255,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// The client has finished sending. It still gets the replies to its requests.
     pub fn eof(&mut self, handle: u32, now: u64) {
         self.end(handle, "eof", LastFrame::Bytes(Vec::new()), now);
-        self.announce(handle);
+        self.mark_dirty(handle);
     }
 
     /// Accept these secrets, and close the connections that used another or whose prefix has
@@ -415,7 +415,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             // The lower half of a connection's number is its handle, which may have been reused.
             let handle = link.number as u32;
             if self.connections.get(handle).is_some_and(|connection| {
-                connection.number == link.number && !connection.has_said_all()
+                connection.number == link.number && !connection.has_last_frame()
             }) {
                 let connection = &mut self.connections[handle];
                 connection.out.extend_from_slice(&link.out);
@@ -455,18 +455,18 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 State::Closed
             };
             self.set_timer(*handle, now + ns(CLOSING_LINGER_MS));
-            self.announce(*handle);
+            self.mark_dirty(*handle);
         }
     }
 
     /// Append a frame to a connection's output.
     pub(crate) fn send(&mut self, handle: u32, frame: &[u8]) {
         self.connections[handle].out.extend(frame);
-        self.announce(handle);
+        self.mark_dirty(handle);
     }
 
-    /// Have `next_with_news` return this connection.
-    pub fn announce(&mut self, handle: u32) {
+    /// Have `next_dirty` return this connection.
+    pub fn mark_dirty(&mut self, handle: u32) {
         let connection = &mut self.connections[handle];
         if !connection.is_dirty {
             connection.is_dirty = true;
@@ -475,7 +475,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     /// Return the handle of a connection that has new output or a new state.
-    pub fn next_with_news(&mut self) -> Option<u32> {
+    pub fn next_dirty(&mut self) -> Option<u32> {
         let handle = self.dirty.pop_front()?;
         self.connections[handle].is_dirty = false;
         Some(handle)
@@ -611,7 +611,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             }
             State::Lingering { until_ns } if !is_blocked || now >= until_ns => {
                 self.connections[handle].state = State::Closed;
-                self.announce(handle);
+                self.mark_dirty(handle);
                 return self.set_timer(handle, NEVER);
             }
             _ => return self.set_timer(handle, now + ns(CLOSING_LINGER_MS)),

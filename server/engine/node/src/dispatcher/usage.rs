@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ticketing_table::keys::Names;
+use ticketing_table::keys::KeyRefs;
 
 use super::{Dispatcher, Mode};
 
@@ -64,7 +64,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             .min_by_key(|&(name, count)| (Reverse(count), name))
     }
 
-    fn count_waiters(&self, counts: impl Fn(&Names) -> bool) -> Usage<'_> {
+    fn count_waiters(&self, counts: impl Fn(&KeyRefs) -> bool) -> Usage<'_> {
         let step = step_for(self.table().waiters.len());
         self.count(
             self.table()
@@ -97,7 +97,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Add up items, each given with its client, its keys and its weight. If the client isn't
     /// connected, the item belongs to the secret with the longest prefix that matches its first
     /// key.
-    fn count<'a>(&self, items: impl Iterator<Item = (u64, &'a Names, usize)>) -> Usage<'_> {
+    fn count<'a>(&self, items: impl Iterator<Item = (u64, &'a KeyRefs, usize)>) -> Usage<'_> {
         let mut usage = Usage::new();
         for (client, keys, weight) in items {
             let by_prefix = || {

@@ -82,8 +82,10 @@ impl Opening {
             .array()
             .ok_or_else(|| PeerRefused::no_peer(NOT_A_NODE))?;
         if !(low..=high).contains(&PEER_VERSION) {
-            let text =
-                format!("the peer supports versions {low} to {high}, this node {PEER_VERSION} to {PEER_VERSION}");
+            let text = format!(
+                "the peer supports versions {low} to {high}, this node {PEER_VERSION} to \
+                     {PEER_VERSION}"
+            );
             return Err(PeerRefused::told("version", text));
         }
         let mut read = || {
@@ -306,7 +308,8 @@ fn mismatch(own: &Card, peer: &Card) -> Option<(&'static str, String)> {
     };
     (new.versions.0 > old.versions.1 || old.versions.0 > new.versions.1).then(|| {
         let text = format!(
-            "the cluster needs table version {}, but the node in slot {} supports only {}; upgrade that node",
+            "the cluster needs table version {}, but the node in slot {} supports only {}; \
+             upgrade that node",
             new.versions.0, old.slot, old.versions.1
         );
         ("version", text)

@@ -30,7 +30,7 @@ impl RoundTrip {
 
     /// The shorter of the last two round trips, which shows a change sooner than `ns`. A node
     /// derives its timeout extension (`extra_ms`) from these.
-    pub fn lately_ns(&self) -> Option<u64> {
+    pub fn recent_ns(&self) -> Option<u64> {
         Some(*self.samples_ns.front()?.min(self.samples_ns.get(1)?))
     }
 

@@ -54,7 +54,7 @@ impl Candidate {
             } else {
                 Some(BTreeSet::new())
             },
-            own_vote_save: node.saves.given + 1,
+            own_vote_save: node.saves.submitted + 1,
             term: node.term + 1,
         };
         node.leader = None;
@@ -141,8 +141,10 @@ impl Candidate {
         }
         // The voters must sync too, and their disks are probably as slow as this one.
         let took_ns = node.now_ns - self.begun_ns;
-        node.timer
-            .postpone(node.now_ns, (2 * took_ns).min(node.timing.patience_max_ns));
+        node.timer.postpone(
+            node.now_ns,
+            (2 * took_ns).min(node.timing.sync_grace_max_ns),
+        );
         self.count(node, node.node_id)
     }
 

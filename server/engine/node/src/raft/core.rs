@@ -311,7 +311,7 @@ impl Raft {
         }
         // Applying an entry answers clients, which a leader that may have been replaced must not
         // do.
-        let may_apply = !self.is_leader() || self.is_confirmed();
+        let may_apply = !self.is_leader() || self.has_leader_lease();
         let committed_to = if may_apply { self.commit } else { self.applied };
         Effects {
             elected: take(&mut self.was_elected),
@@ -353,9 +353,9 @@ impl Raft {
     }
 
     /// Whether this node has the leader lease, at the latest time that any call has brought.
-    pub fn is_confirmed(&self) -> bool {
+    pub fn has_leader_lease(&self) -> bool {
         self.as_leader()
-            .is_some_and(|leader| leader.is_confirmed(self, self.now_ns))
+            .is_some_and(|leader| leader.has_leader_lease(self, self.now_ns))
     }
 
     pub fn transfer_target(&self) -> Option<Transfer> {
@@ -428,7 +428,9 @@ impl Raft {
     /// it has recently heard from.
     pub fn named_leader(&self, now_ns: u64) -> Option<u64> {
         match self.as_leader() {
-            Some(leader) => leader.is_confirmed(self, now_ns).then_some(self.node_id),
+            Some(leader) => leader
+                .has_leader_lease(self, now_ns)
+                .then_some(self.node_id),
             None => self.leader.filter(|_| self.hears_leader(now_ns)),
         }
     }
@@ -437,7 +439,8 @@ impl Raft {
         let heard_ns = self.as_leader().map_or(self.heard_ns, |leader| {
             Some(leader.rounds.confirmed_sent_ns)
         });
-        heard_ns.is_some_and(|heard_ns| now_ns.saturating_sub(heard_ns) < self.timing.refusal_ns)
+        heard_ns
+            .is_some_and(|heard_ns| now_ns.saturating_sub(heard_ns) < self.timing.vote_refusal_ns)
     }
 
     // Role transitions
@@ -490,11 +493,11 @@ impl Raft {
     /// without adopting its term. That also holds after a start, because this node may have
     /// acknowledged a heartbeat just before it stopped.
     fn refuses_votes(&self) -> bool {
-        self.now_ns < self.promised_until_ns
+        self.now_ns < self.refuses_votes_until_ns
             || self.hears_leader(self.now_ns)
             || self
                 .as_leader()
-                .is_some_and(|leader| leader.has_promises(self, self.now_ns))
+                .is_some_and(|leader| leader.has_extended_leader_lease(self, self.now_ns))
     }
 
     fn on_vote_request(&mut self, message: &Message, request: VoteRequest) {
@@ -503,7 +506,9 @@ impl Raft {
         if !self.is_voter() && self.log.last_index() == 0 {
             return;
         }
-        let is_recent = self.log.is_as_recent(request.last_index, request.last_term);
+        let is_recent = self
+            .log
+            .is_up_to_date(request.last_index, request.last_term);
         let reply = |granted| {
             Body::VoteReply(VoteReply {
                 campaign: message.term,

@@ -17,7 +17,7 @@ pub struct ElectionTimer {
     /// slow.
     pub extra_ns: u64,
     /// The last term in which `defer_campaign` took effect.
-    made_way_term: Option<u64>,
+    deferred_term: Option<u64>,
     /// The last term in which `withdraw` took effect.
     withdrew_term: Option<u64>,
     timing: Timing,
@@ -35,7 +35,7 @@ impl ElectionTimer {
             attempts: 0,
             sync_ns: 0,
             extra_ns: 0,
-            made_way_term: None,
+            deferred_term: None,
             withdrew_term: None,
             timing,
             entropy,
@@ -72,9 +72,9 @@ impl ElectionTimer {
     /// Leave a node that got this one's pre-vote the time to sync. This happens once per term, so
     /// that a node that can't win delays the election only once.
     pub fn defer_campaign(&mut self, now_ns: u64, term: u64) {
-        if self.made_way_term != Some(term) {
-            self.made_way_term = Some(term);
-            let sync_grace_ns = (2 * self.sync_ns).min(self.timing.patience_max_ns);
+        if self.deferred_term != Some(term) {
+            self.deferred_term = Some(term);
+            let sync_grace_ns = (2 * self.sync_ns).min(self.timing.sync_grace_max_ns);
             self.deadline_ns = self.deadline_ns.max(now_ns + sync_grace_ns);
         }
     }
@@ -102,7 +102,7 @@ impl ElectionTimer {
     /// Shorten the timeout, because the connection to the leader is lost. It still outlasts the
     /// leader lease. `is_first` says whether this node has the lowest slot of the remaining voters.
     pub fn leader_gone(&mut self, heard_ns: u64, is_first: bool) {
-        let span_ns = self.timing.gone_span_ns;
+        let span_ns = self.timing.leader_gone_span_ns;
         // Clients try the first node first, so it gets a head start. Even that node waits a little,
         // because the others may have heard the leader later and still refuse to vote.
         let delay_ns = if is_first {

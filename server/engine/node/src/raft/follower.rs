@@ -34,8 +34,9 @@ impl Follower {
 
     pub fn tick(&self, node: &mut NodeState) -> Option<Role> {
         debug_assert!(
-            node.heard_ns
-                .is_none_or(|heard_ns| node.timer.deadline_ns >= heard_ns + node.timing.refusal_ns),
+            node.heard_ns.is_none_or(
+                |heard_ns| node.timer.deadline_ns >= heard_ns + node.timing.vote_refusal_ns
+            ),
             "a follower doesn't time out during the leader lease"
         );
         if node.is_alone() {
@@ -58,7 +59,7 @@ impl Follower {
                 .map(|&(_, node_id)| node_id)
                 .find(|&member| member != peer);
             // A promised timeout extension delays the campaign as a later heartbeat would.
-            let heard_ns = heard_ns.max(node.promised_until_ns - node.timing.refusal_ns);
+            let heard_ns = heard_ns.max(node.refuses_votes_until_ns - node.timing.vote_refusal_ns);
             node.timer
                 .leader_gone(heard_ns, first == Some(node.node_id));
         }
@@ -74,14 +75,14 @@ impl Follower {
             0
         };
         if extra_ns > 0 {
-            node.promised_until_ns = node
-                .promised_until_ns
-                .max(node.now_ns + node.timing.refusal_ns + extra_ns);
+            node.refuses_votes_until_ns = node
+                .refuses_votes_until_ns
+                .max(node.now_ns + node.timing.vote_refusal_ns + extra_ns);
         }
         let reply = HeartbeatReply {
             round: message.round,
             received: (!node.is_full).then_some(self.received),
-            has_given_way: node.setbacks.stay_out_ns(node.now_ns) != 0,
+            has_given_way: node.campaign_backoff.backoff_ns(node.now_ns) != 0,
             is_receiving: std::mem::take(&mut self.is_receiving),
             extra_ms: (extra_ns / MS) as u16,
         };

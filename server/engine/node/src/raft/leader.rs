@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use ticketing_table::table::MS;
 
 use super::configuration::{decode_member, majority_of};
-use super::giving_way::Cause;
 use super::members::next_change;
 use super::messages::{
     size_of_all, Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot,
@@ -14,6 +13,7 @@ use super::messages::{
 use super::progress::{find, Progress, State};
 use super::rounds::Rounds;
 use super::state::{NodeState, Role};
+use super::step_down::Cause;
 
 /// How many of the latest commits are used to estimate the speed of a quorum's disks.
 const COMMITS_TIMED: usize = 8;
@@ -44,7 +44,7 @@ pub(super) struct Leader {
     pub rounds: Rounds,
     pub transfer_target: Option<Transfer>,
     /// All entries after this index are of this leader's term.
-    elected_at: u64,
+    last_index_at_election: u64,
     /// The stamp of the last entry at the election, from which cluster time continues.
     base_stamp: u64,
     /// The time of the election on this node's clock.
@@ -52,9 +52,9 @@ pub(super) struct Leader {
     /// The index of this term's first entry, or 0 until the driver has proposed it.
     noop_index: u64,
     /// If set, the next `tick` steps down and starts a campaign back-off.
-    why_give_way: Option<Cause>,
+    step_down_cause: Option<Cause>,
     /// When a heartbeat reply last found the leader lease running. It starts at the election.
-    timely_ns: u64,
+    leader_lease_seen_ns: u64,
     /// How long each of the latest commits took, from the proposal of its first entry.
     commit_times_ns: VecDeque<u64>,
     /// The size of the entries after the commit index.
@@ -71,12 +71,12 @@ impl Leader {
                 .collect(),
             rounds: Rounds::new(node.now_ns),
             transfer_target: None,
-            elected_at: last_index,
+            last_index_at_election: last_index,
             base_stamp: node.log.last_stamp(),
             elected_ns: node.now_ns,
             noop_index: 0,
-            why_give_way: None,
-            timely_ns: node.now_ns,
+            step_down_cause: None,
+            leader_lease_seen_ns: node.now_ns,
             commit_times_ns: VecDeque::new(),
             uncommitted_bytes: size_of_all(node.log.slice_from(node.commit + 1)),
         };
@@ -93,8 +93,8 @@ impl Leader {
         );
         for peer in &self.peers {
             debug_assert!(
-                peer.confirms_until_ns
-                    < rounds.begun_ns + node.timing.refusal_ns + node.timing.extra_max_ns,
+                peer.leader_lease_until_ns
+                    < rounds.begun_ns + node.timing.vote_refusal_ns + node.timing.extra_max_ns,
                 "an extended leader lease ends before a restarted peer may vote"
             );
             peer.check_invariants(node.log.last_index());
@@ -151,8 +151,8 @@ impl Leader {
             {
                 return Some(Role::Follower);
             }
-            if let Some(cause) = self.why_give_way {
-                node.setbacks.add(cause, now_ns);
+            if let Some(cause) = self.step_down_cause {
+                node.campaign_backoff.add(cause, now_ns);
                 return Some(Role::Follower);
             }
         }
@@ -195,7 +195,8 @@ impl Leader {
             } else {
                 timing.delivery_ns
             };
-            peer.delivery.missing_ns >= limit_ns + slack_ns && peer.is_heard(node.now_ns, timing)
+            peer.delivery.missing_ns >= limit_ns + slack_ns
+                && peer.is_recently_active(node.now_ns, timing)
         };
         self.peers
             .iter()
@@ -213,14 +214,17 @@ impl Leader {
             .iter()
             .partition(|voter| all_cut_off.contains(voter));
         let is_reached = |&voter: &u64| {
-            voter == node.node_id || self.voter(voter).is_heard(node.now_ns, &node.timing)
+            voter == node.node_id
+                || self
+                    .voter(voter)
+                    .is_recently_active(node.now_ns, &node.timing)
         };
         !cut_off.is_empty()
             && others.into_iter().filter(is_reached).count() < node.configuration().majority()
     }
 
     /// Step down at the next `tick`. If another leader would probably do no better, do so only
-    /// after leading for `Timing::tenure_ns`.
+    /// after leading for `Timing::futile_step_down_ns`.
     fn request_step_down(&mut self, node: &NodeState, cause: Cause) {
         // If more nodes have stepped down than the cluster can spare, every link is probably
         // broken.
@@ -229,9 +233,11 @@ impl Leader {
             .filter(|&voter| !self.voter(voter).has_given_way)
             .count();
         let is_hopeless = untried < node.configuration().majority()
-            || node.setbacks.had_no_successor(node.heard_ns, node.now_ns);
-        if !is_hopeless || node.now_ns - self.elected_ns >= node.timing.tenure_ns {
-            self.why_give_way = Some(cause);
+            || node
+                .campaign_backoff
+                .had_no_successor(node.heard_ns, node.now_ns);
+        if !is_hopeless || node.now_ns - self.elected_ns >= node.timing.futile_step_down_ns {
+            self.step_down_cause = Some(cause);
         }
     }
 
@@ -282,7 +288,7 @@ impl Leader {
 
     /// Return whether this node has the leader lease, so that no other can have been elected. The
     /// [parent module](super) gives the argument.
-    pub fn is_confirmed(&self, node: &NodeState, now_ns: u64) -> bool {
+    pub fn has_leader_lease(&self, node: &NodeState, now_ns: u64) -> bool {
         if node.is_alone() {
             return true;
         }
@@ -294,20 +300,20 @@ impl Leader {
         {
             return false;
         }
-        self.rounds.confirmed > 0 && self.is_timely(node, now_ns)
+        self.rounds.confirmed > 0 && self.is_within_leader_lease(node, now_ns)
     }
 
     /// Return whether the plain or the extended leader lease covers `now_ns`.
-    fn is_timely(&self, node: &NodeState, now_ns: u64) -> bool {
-        now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.confirmed_for_ns
-            || self.has_promises(node, now_ns)
+    fn is_within_leader_lease(&self, node: &NodeState, now_ns: u64) -> bool {
+        now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.leader_lease_ns
+            || self.has_extended_leader_lease(node, now_ns)
     }
 
     /// Return whether a quorum's heartbeat replies, each with its timeout extension, still support
     /// the leader lease. The quorum is counted anew among the current voters, because two
     /// membership changes could replace the one that promised before its extensions end.
-    pub fn has_promises(&self, node: &NodeState, now_ns: u64) -> bool {
-        now_ns < self.quorum_value(node, u64::MAX, |peer| peer.confirms_until_ns)
+    pub fn has_extended_leader_lease(&self, node: &NodeState, now_ns: u64) -> bool {
+        now_ns < self.quorum_value(node, u64::MAX, |peer| peer.leader_lease_until_ns)
     }
 
     fn on_heartbeat_reply(
@@ -330,14 +336,14 @@ impl Leader {
         peer.has_given_way = message.has_given_way;
         if let Some(sent_ns) = self.rounds.sent_ns(message.round) {
             let extra_ns = (u64::from(message.extra_ms) * MS).min(node.timing.extra_max_ns);
-            peer.confirms_until_ns = peer
-                .confirms_until_ns
-                .max(sent_ns + node.timing.confirmed_for_ns + extra_ns);
+            peer.leader_lease_until_ns = peer
+                .leader_lease_until_ns
+                .max(sent_ns + node.timing.leader_lease_ns + extra_ns);
         }
-        if self.is_timely(node, now_ns) {
-            self.timely_ns = now_ns;
+        if self.is_within_leader_lease(node, now_ns) {
+            self.leader_lease_seen_ns = now_ns;
         }
-        if now_ns - self.timely_ns >= node.timing.late_for_ns {
+        if now_ns - self.leader_lease_seen_ns >= node.timing.no_leader_lease_max_ns {
             self.request_step_down(node, Cause::Late);
         } else if self.peers[position].delivery.missing_ns != 0 && self.is_undelivered(node) {
             self.request_step_down(node, Cause::Undelivered);
@@ -346,7 +352,7 @@ impl Leader {
         // The peer is alive but may have dropped the snapshot, for example because its disk was
         // full.
         if peer.state == State::Snapshot
-            && now_ns - peer.snapshot_ns >= node.timing.snapshot_again_ns
+            && now_ns - peer.snapshot_ns >= node.timing.snapshot_retry_ns
         {
             peer.become_probe();
         }
@@ -382,7 +388,7 @@ impl Leader {
         let unsynced = node
             .log
             .last_index()
-            .saturating_sub(node.stable_index().max(self.elected_at));
+            .saturating_sub(node.stable_index().max(self.last_index_at_election));
         !node.is_full
             && self.noop_index > 0
             && self.transfer_target.is_none()
@@ -503,7 +509,8 @@ impl Leader {
     }
 
     fn on_append_reply(&mut self, node: &mut NodeState, position: usize, message: &AppendReply) {
-        if !message.accepted && self.peers[position].has_forgotten(message.index, message.round) {
+        if !message.accepted && self.peers[position].has_lost_entries(message.index, message.round)
+        {
             return self.peers[position].mark_reverted();
         }
         self.heard_from(node, position, message.round);
@@ -562,7 +569,7 @@ impl Leader {
             let is_wanted = target.is_none_or(|target| target == peer.node_id);
             is_wanted
                 && node.history.voters().contains(&peer.node_id)
-                && peer.is_heard(node.now_ns, &node.timing)
+                && peer.is_recently_active(node.now_ns, &node.timing)
         };
         let best = self
             .peers
@@ -571,8 +578,8 @@ impl Leader {
             .max_by_key(|peer| (!peer.has_given_way, peer.matched, peer.node_id))?;
         let target = best.node_id;
         // The target must sync the remaining entries, which takes a while if all disks are slow.
-        let sync_grace_ns =
-            (2 * self.commit_times_ns.iter().min().unwrap_or(&0)).min(node.timing.patience_max_ns);
+        let sync_grace_ns = (2 * self.commit_times_ns.iter().min().unwrap_or(&0))
+            .min(node.timing.sync_grace_max_ns);
         let until_ns = node.now_ns + node.timing.transfer_ns + sync_grace_ns;
         self.transfer_target = Some(Transfer {
             target,

@@ -197,7 +197,7 @@ impl Log {
     }
 
     /// Return whether another log, which ends as given, is at least as up to date as this one.
-    pub fn is_as_recent(&self, last_index: u64, last_term: u64) -> bool {
+    pub fn is_up_to_date(&self, last_index: u64, last_term: u64) -> bool {
         (last_term, last_index) >= (self.last_term(), self.last_index())
     }
 

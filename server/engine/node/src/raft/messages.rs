@@ -136,7 +136,7 @@ pub struct HeartbeatReply {
     pub has_given_way: bool,
     /// Whether part of an `Append` or a snapshot has arrived since the last heartbeat reply.
     pub is_receiving: bool,
-    /// The timeout extension: how much longer than `Timing::refusal_ns` the sender promises to
+    /// The timeout extension: how much longer than `Timing::vote_refusal_ns` the sender promises to
     /// neither vote nor campaign.
     pub extra_ms: u16,
 }

@@ -81,7 +81,7 @@
 //! 4. `follower` and `candidate`, with `election_timer`.
 //! 5. [`leader`], with [`progress`] for replication, `rounds` for the leader lease and `members`
 //!    for membership changes.
-//! 6. [`giving_way`] concerns only availability, and [`succession`] only disaster recovery.
+//! 6. [`step_down`] concerns only availability, and [`succession`] only disaster recovery.
 //!
 //! The invariants are written on `Log`, `NodeState`, `Progress` and `Leader`, and debug builds
 //! check the cheap ones. `server/sim/ticketing_sim/lockstep.py` checks that the Python server's
@@ -92,7 +92,6 @@ pub mod configuration;
 pub mod core;
 mod election_timer;
 mod follower;
-pub mod giving_way;
 pub mod leader;
 pub mod log;
 mod members;
@@ -101,6 +100,7 @@ pub mod progress;
 mod rounds;
 pub mod saves;
 pub mod state;
+pub mod step_down;
 pub mod succession;
 #[cfg(test)]
 mod tests;

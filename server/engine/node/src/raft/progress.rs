@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::giving_way::Delivery;
 use super::messages::{size_of_all, Entry, Snapshot};
+use super::step_down::Delivery;
 use super::timing::{Timing, Windows};
 
 /// How the leader sends entries to a peer. A lost connection leads from any state to `Probe`.
@@ -62,7 +62,7 @@ pub struct Progress {
     /// Until when this peer supports the leader lease: the send time of a heartbeat that it
     /// answered, plus the lease's length and the reply's timeout extension. It starts at 0 and
     /// never decreases.
-    pub confirms_until_ns: u64,
+    pub leader_lease_until_ns: u64,
     /// The last snapshot that the peer was sent.
     pub snapshot: Option<Snapshot>,
     /// When `snapshot` was sent, or when the peer last said that bytes were arriving.
@@ -96,7 +96,7 @@ impl Progress {
             round: 0,
             heard_ns: now_ns,
             answered: false,
-            confirms_until_ns: 0,
+            leader_lease_until_ns: 0,
             snapshot: None,
             snapshot_ns: 0,
             delivery: Delivery::default(),
@@ -119,8 +119,8 @@ impl Progress {
         }
     }
 
-    pub fn is_heard(&self, now_ns: u64, timing: &Timing) -> bool {
-        self.answered && now_ns - self.heard_ns < timing.refusal_ns
+    pub fn is_recently_active(&self, now_ns: u64, timing: &Timing) -> bool {
+        self.answered && now_ns - self.heard_ns < timing.vote_refusal_ns
     }
 
     /// Allow another probe if the peer has answered a heartbeat that is newer than the last probe.
@@ -183,7 +183,7 @@ impl Progress {
 
     /// Return whether a rejected `Append` proves that the peer has lost acknowledged entries. The
     /// round tells a fresh rejection from an old one that the acknowledgement has overtaken.
-    pub fn has_forgotten(&self, index: u64, round: u64) -> bool {
+    pub fn has_lost_entries(&self, index: u64, round: u64) -> bool {
         index <= self.matched && round > self.match_round
     }
 

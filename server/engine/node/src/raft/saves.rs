@@ -29,7 +29,7 @@ pub struct Saves {
     /// All entries up to this index are on disk.
     pub stable_index: u64,
     /// The number of the last save that was handed to the driver.
-    pub given: u64,
+    pub submitted: u64,
     /// The number of the last save that is on disk.
     pub done: u64,
     /// The saves after `done`, oldest first.
@@ -40,7 +40,7 @@ impl Saves {
     pub fn new(stable_index: u64) -> Self {
         Saves {
             stable_index,
-            given: 0,
+            submitted: 0,
             done: 0,
             pending: VecDeque::new(),
         }
@@ -54,14 +54,14 @@ impl Saves {
     }
 
     /// Number a new save. The entries that it overwrites no longer count as synced.
-    pub fn give(
+    pub fn submit(
         &mut self,
         hard_state: Option<HardState>,
         snapshot: Option<Snapshot>,
         entries: Vec<Entry>,
         now_ns: u64,
     ) -> Save {
-        self.given += 1;
+        self.submitted += 1;
         let mut range = entries
             .first()
             .zip(entries.last())
@@ -73,12 +73,12 @@ impl Saves {
             self.stable_index = self.stable_index.min(first - 1);
         }
         self.pending.push_back(Pending {
-            number: self.given,
+            number: self.submitted,
             range,
             begun_ns: now_ns,
         });
         Save {
-            number: self.given,
+            number: self.submitted,
             hard_state,
             snapshot,
             entries,
@@ -88,9 +88,9 @@ impl Saves {
     /// Record that all saves up to `number` are on disk.
     pub fn synced(&mut self, number: u64) {
         assert!(
-            number <= self.given,
+            number <= self.submitted,
             "save {number} was never requested; the last one is {}",
-            self.given
+            self.submitted
         );
         self.done = self.done.max(number);
         let count = self.pending.partition_point(|save| save.number <= number);

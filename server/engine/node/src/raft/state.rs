@@ -4,10 +4,10 @@ use std::mem::take;
 
 use super::configuration::{decode_founding, decode_member, Configuration, History};
 use super::election_timer::ElectionTimer;
-use super::giving_way::Setbacks;
 use super::log::Log;
 use super::messages::{Body, Entry, HardState, Message, Snapshot, ADD, FOUND, REMOVE};
 use super::saves::{Save, Saves};
+use super::step_down::CampaignBackoff;
 use super::timing::{Timing, Windows};
 use crate::Entropy;
 
@@ -88,7 +88,7 @@ pub struct NodeState {
     pub heard_ns: Option<u64>,
     /// Until this time, a leader lease may rely on this node to neither vote nor campaign. It
     /// covers a restart and timeout extensions. The usual refusal counts from `heard_ns`.
-    pub(super) promised_until_ns: u64,
+    pub(super) refuses_votes_until_ns: u64,
     pub log: Log,
     /// The commit index. It isn't stored: after a start, it begins at the snapshot's index.
     pub commit: u64,
@@ -112,13 +112,13 @@ pub struct NodeState {
     /// The latest time that any call has brought. No stored time is later, but a caller's time may
     /// be earlier.
     pub now_ns: u64,
-    pub setbacks: Setbacks,
+    pub campaign_backoff: CampaignBackoff,
     pub saves: Saves,
     pub timer: ElectionTimer,
     /// The hard state that was last handed to the driver for writing.
-    saved_hard: HardState,
+    saved_hard_state: HardState,
     /// The number of the save that contains it, or 0 if it was read from disk.
-    hard_save: u64,
+    hard_state_save: u64,
     /// The first index that hasn't been handed to the driver for writing.
     unsaved_from: u64,
     /// A snapshot that has replaced the log, and goes into the next save.
@@ -139,8 +139,8 @@ impl NodeState {
         windows: Windows,
     ) -> Result<Self, String> {
         debug_assert!(
-            timing.confirmed_for_ns < timing.refusal_ns
-                && timing.refusal_ns <= timing.election_min_ns,
+            timing.leader_lease_ns < timing.vote_refusal_ns
+                && timing.vote_refusal_ns <= timing.election_min_ns,
             "leader lease < vote refusal <= election timeout"
         );
         let base = restored.snapshot.clone().unwrap_or_default();
@@ -152,7 +152,7 @@ impl NodeState {
             vote: restored.hard_state.vote,
             leader: None,
             heard_ns: None,
-            promised_until_ns: now_ns + timing.refusal_ns,
+            refuses_votes_until_ns: now_ns + timing.vote_refusal_ns,
             log: Log::new(&base),
             commit: base.index,
             applied: base.index,
@@ -163,11 +163,11 @@ impl NodeState {
             leader_commit: None,
             history: History::new(base.index, base.configuration),
             now_ns,
-            setbacks: Setbacks::new(timing),
+            campaign_backoff: CampaignBackoff::new(timing),
             saves: Saves::new(0),
             timer: ElectionTimer::new(timing, entropy, now_ns),
-            saved_hard: restored.hard_state,
-            hard_save: 0,
+            saved_hard_state: restored.hard_state,
+            hard_state_save: 0,
             unsaved_from: 0,
             installed: None,
             now: Vec::new(),
@@ -184,7 +184,7 @@ impl NodeState {
             .ok_or("the log has used up all indexes")?;
         // A node with a log may have promised the longest timeout extension just before it stopped.
         if node.log.last_index() > 0 {
-            node.promised_until_ns += timing.extra_max_ns;
+            node.refuses_votes_until_ns += timing.extra_max_ns;
             node.timer.postpone(now_ns, timing.extra_max_ns);
         }
         Ok(node)
@@ -231,7 +231,7 @@ impl NodeState {
 
     /// Whether the last save of the term and vote is still on its way to the disk.
     pub fn is_saving_vote(&self) -> bool {
-        self.saves.done < self.hard_save
+        self.saves.done < self.hard_state_save
     }
 
     /// Return whether to campaign now. If the timer has expired but this node must wait, set it
@@ -241,8 +241,10 @@ impl NodeState {
             return false;
         }
         let is_fit = self.may_campaign() && !self.sync_hangs() && !self.is_saving_vote();
-        let must_wait = self.setbacks.is_backing_off(self.heard_ns, self.now_ns)
-            || self.now_ns < self.promised_until_ns;
+        let must_wait = self
+            .campaign_backoff
+            .is_backing_off(self.heard_ns, self.now_ns)
+            || self.now_ns < self.refuses_votes_until_ns;
         self.timer.expire(self.now_ns, is_fit && !must_wait)
     }
 
@@ -370,18 +372,18 @@ impl NodeState {
             term: self.term,
             vote: self.vote,
         };
-        let changed_hard = (hard != self.saved_hard).then_some(hard);
+        let changed_hard = (hard != self.saved_hard_state).then_some(hard);
         let entries = self.log.slice_from(self.unsaved_from).to_vec();
         if changed_hard.is_none() && entries.is_empty() && self.installed.is_none() {
             return None;
         }
         let save = self
             .saves
-            .give(changed_hard, self.installed.take(), entries, self.now_ns);
+            .submit(changed_hard, self.installed.take(), entries, self.now_ns);
         if changed_hard.is_some() {
-            self.hard_save = save.number;
+            self.hard_state_save = save.number;
         }
-        self.saved_hard = hard;
+        self.saved_hard_state = hard;
         self.unsaved_from = self.log.last_index() + 1;
         Some(save)
     }
@@ -394,8 +396,8 @@ impl NodeState {
             ..Effects::default()
         };
         if !self.after.is_empty() {
-            effects.after = self.saves.given;
-            let is_synced = self.saves.done == self.saves.given;
+            effects.after = self.saves.submitted;
+            let is_synced = self.saves.done == self.saves.submitted;
             if is_synced {
                 effects.now.append(&mut self.after);
             } else {

@@ -197,9 +197,9 @@ fn the_leader_lease_ends_before_a_follower_votes() {
 
         let leader = cluster.node(1);
         leader.tick(lease_end_ns - 1);
-        assert!(leader.is_confirmed());
+        assert!(leader.has_leader_lease());
         leader.tick(lease_end_ns);
-        assert!(leader.is_leader() && !leader.is_confirmed());
+        assert!(leader.is_leader() && !leader.has_leader_lease());
 
         let request = Message {
             sender: 3,

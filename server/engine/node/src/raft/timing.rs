@@ -6,7 +6,7 @@ use ticketing_table::table::MS;
 ///
 /// # Invariants
 ///
-/// `confirmed_for_ns < refusal_ns <= election_min_ns`. Otherwise, a leader could still answer
+/// `leader_lease_ns < vote_refusal_ns <= election_min_ns`. Otherwise, a leader could still answer
 /// clients after another node has been elected. The gap between the first two is the allowance for
 /// clock drift.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ pub struct Timing {
     pub election_span_ns: u64,
     /// Replaces that jitter once the connection to the leader is lost. The remaining node with the
     /// lowest slot adds a tenth of this span, and the others add one to two spans.
-    pub gone_span_ns: u64,
+    pub leader_gone_span_ns: u64,
     /// How long a candidate waits before it tries again. With its jitter, the delay doubles with
     /// each attempt, until the normal election timeout takes over.
     pub retry_min_ns: u64,
@@ -28,10 +28,10 @@ pub struct Timing {
     /// How long a node refuses votes and pre-votes after it has started or heard from a leader,
     /// without the timeout extension. A leader also counts a peer as active for this long after a
     /// reply.
-    pub refusal_ns: u64,
+    pub vote_refusal_ns: u64,
     /// The length of the leader lease without the timeout extension. It counts from the sending of
     /// a round that a quorum then acknowledges.
-    pub confirmed_for_ns: u64,
+    pub leader_lease_ns: u64,
     /// If a node's round trip to a quorum exceeds this, the round trip is its *timeout extension*.
     /// That lengthens its election timeout, its vote refusal and its support for the leader lease
     /// alike.
@@ -50,14 +50,14 @@ pub struct Timing {
     /// A leader steps down if a save takes this long, however slow the other disks are.
     pub sync_dead_ns: u64,
     /// The longest grace period that an election or a leadership transfer allows for slow disks.
-    pub patience_max_ns: u64,
+    pub sync_grace_max_ns: u64,
     /// A gap this long between two calls means that the process has stalled, so the leader's
     /// messages may be waiting unread.
     pub stall_ns: u64,
     /// The timeout for each phase of a leadership transfer: the target catches up, and is elected.
     pub transfer_ns: u64,
     /// How long a live peer may receive nothing of a snapshot before the leader tries again.
-    pub snapshot_again_ns: u64,
+    pub snapshot_retry_ns: u64,
     /// How long a voter must be silent before a learner replaces it.
     pub replace_ns: u64,
     /// A peer that answers heartbeats is *cut off* if none of the entries sent to it arrive for
@@ -68,16 +68,16 @@ pub struct Timing {
     /// Takes the place of `delivery_ns` for a peer that needs a snapshot.
     pub snapshot_delivery_ns: u64,
     /// How long a leader stays while replies arrive, but too late to give it the leader lease.
-    pub late_for_ns: u64,
+    pub no_leader_lease_max_ns: u64,
     /// The first campaign back-off of a node that has stepped down because it couldn't serve.
-    pub stay_out_ns: u64,
+    pub backoff_ns: u64,
     /// The campaign back-off doubles each time that the node steps down, up to this limit.
-    pub stay_out_max_ns: u64,
+    pub backoff_max_ns: u64,
     /// How long after stepping down a node forgets its campaign back-off.
-    pub setback_ns: u64,
+    pub backoff_reset_ns: u64,
     /// How long after its election a leader that can't serve steps down, even if other leaders did
     /// no better.
-    pub tenure_ns: u64,
+    pub futile_step_down_ns: u64,
 }
 
 impl Default for Timing {
@@ -86,30 +86,30 @@ impl Default for Timing {
             heartbeat_ns: 50 * MS,
             election_min_ns: 400 * MS,
             election_span_ns: 400 * MS,
-            gone_span_ns: 100 * MS,
+            leader_gone_span_ns: 100 * MS,
             retry_min_ns: 50 * MS,
             retry_span_ns: 100 * MS,
-            refusal_ns: 400 * MS,
-            confirmed_for_ns: 350 * MS,
+            vote_refusal_ns: 400 * MS,
+            leader_lease_ns: 350 * MS,
             slow_links_ns: 250 * MS,
             extra_max_ns: 400 * MS,
             step_down_ns: 800 * MS,
             sync_hangs_ns: 800 * MS,
             sync_lag_factor: 4,
             sync_dead_ns: 15_000 * MS,
-            patience_max_ns: 4_000 * MS,
+            sync_grace_max_ns: 4_000 * MS,
             stall_ns: 200 * MS,
             transfer_ns: 400 * MS,
-            snapshot_again_ns: 60_000 * MS,
+            snapshot_retry_ns: 60_000 * MS,
             replace_ns: 10_000 * MS,
             delivery_ns: 1_200 * MS,
             delivery_round_trips: 6,
             snapshot_delivery_ns: 10_000 * MS,
-            late_for_ns: 2_000 * MS,
-            stay_out_ns: 4_000 * MS,
-            stay_out_max_ns: 32_000 * MS,
-            setback_ns: 600_000 * MS,
-            tenure_ns: 60_000 * MS,
+            no_leader_lease_max_ns: 2_000 * MS,
+            backoff_ns: 4_000 * MS,
+            backoff_max_ns: 32_000 * MS,
+            backoff_reset_ns: 600_000 * MS,
+            futile_step_down_ns: 60_000 * MS,
         }
     }
 }
@@ -124,7 +124,7 @@ pub struct Windows {
     /// A peer gets no more entries while this many bytes are in flight to it.
     pub bytes: usize,
     /// Proposals pause while this many entries of the leader's term aren't on its own disk. A
-    /// cluster node raises the default with `cluster::proposals::widened`.
+    /// cluster node raises the default with `cluster::proposals::widen_windows`.
     pub unsynced_entries: u64,
     /// Proposals pause while the uncommitted entries exceed this size.
     pub uncommitted_bytes: usize,

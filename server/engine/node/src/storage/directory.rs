@@ -6,10 +6,11 @@ use crate::formats_gen::TEMPORARY_SUFFIX;
 
 /// The advice for a directory that is beyond repair.
 pub const START_EMPTY: &str =
-    "If the other nodes have a leader, move this directory away and start with an empty one, \
-    on this node only; it then copies their state. The admin command `set-aside` does that, even on a mount point. \
-    Never empty a majority of the nodes, or a server without a cluster, because held keys would be granted again: use \
-    the admin command `recover` on an intact node, or `restore`";
+    "If the other nodes have a leader, move this directory away and start with an empty one, on \
+     this node only; it then copies their state. The admin command `set-aside` does that, even on \
+     a mount point. Never empty a majority of the nodes, or a server without a cluster, because \
+     held keys would be granted again: use the admin command `recover` on an intact node, or \
+     `restore`";
 /// The advice for a directory that a newer release has written.
 pub const KEEP_NEWER: &str =
     "Start the newer release again, and keep this directory, because an empty server would \
@@ -42,7 +43,8 @@ impl OpenError {
 /// Return the advice for a node that has lost data.
 pub fn rejoin() -> String {
     format!(
-        "The node may have lost something that it promised, so it can't continue with this directory. {START_EMPTY}"
+        "The node may have lost something that it promised, so it can't continue with this \
+         directory. {START_EMPTY}"
     )
 }
 

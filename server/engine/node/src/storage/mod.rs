@@ -91,6 +91,7 @@
 pub mod directory;
 pub mod identity;
 pub mod names;
+pub mod overlay_directory;
 pub mod reader;
 pub mod records;
 mod recovery;
@@ -100,5 +101,4 @@ pub mod stop_files;
 pub mod store;
 #[cfg(test)]
 mod tests;
-pub mod untouched_directory;
 pub mod wal;

@@ -75,8 +75,8 @@ pub fn restored_state(
     };
     if first.saturating_sub(1) > base {
         return Err(OpenError::lost(format!(
-            "the log in {label} begins at entry {first}, but its snapshot ends at entry {base}, so the entries \
-             between them are missing"
+            "the log in {label} begins at entry {first}, but its snapshot ends at entry {base}, \
+             so the entries between them are missing"
         )));
     }
     if identity.has_log && snapshot.is_none() && entries.is_empty() {

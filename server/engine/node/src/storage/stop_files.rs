@@ -41,32 +41,34 @@ impl StopFile {
     pub fn reason(self) -> String {
         let undo = |other| {
             format!(
-                "Delete the file {} in the data directory only if all nodes of the {other} cluster are stopped for \
-                 good, and all leases that they granted have ended",
+                "Delete the file {} in the data directory only if all nodes of the {other} \
+                 cluster are stopped for good, and all leases that they granted have ended",
                 self.name()
             )
         };
         match self {
             StopFile::Retired => format!(
-                "this node has lost log entries that it had confirmed, probably because its data directory was set \
-                 back to an older copy. It may have forgotten votes too, so it can't continue. {START_EMPTY}"
+                "this node has lost log entries that it had confirmed, probably because its data \
+                 directory was set back to an older copy. It may have forgotten votes too, so it \
+                 can't continue. {START_EMPTY}"
             ),
             StopFile::Replaced => format!(
-                "this node's cluster was replaced by the command `recover`, and the new cluster is in use. To \
-                 let this node join that cluster, move its data directory away and start it again. The recovery can \
-                 be undone if it was a mistake. {}",
+                "this node's cluster was replaced by the command `recover`, and the new cluster \
+                 is in use. To let this node join that cluster, move its data directory away and \
+                 start it again. The recovery can be undone if it was a mistake. {}",
                 undo("new")
             ),
             StopFile::GaveWay => format!(
-                "this node was recovered with the command `recover`, but a node of the old cluster returned \
-                 before the new cluster was in use, so this node gave way. If the old cluster has a leader, move this \
-                 node's data directory away and start it again, so that it joins. Otherwise, the recovery can \
-                 continue. {}",
+                "this node was recovered with the command `recover`, but a node of the old \
+                 cluster returned before the new cluster was in use, so this node gave way. If the \
+                 old cluster has a leader, move this node's data directory away and start it \
+                 again, so that it joins. Otherwise, the recovery can continue. {}",
                 undo("old")
             ),
             StopFile::Copied => format!(
-                "this node ran in two processes at once, because its data directory was copied. Each may lack votes \
-                 and writes that the other confirmed, so neither can continue. {START_EMPTY}"
+                "this node ran in two processes at once, because its data directory was copied. \
+                 Each may lack votes and writes that the other confirmed, so neither can continue. \
+                 {START_EMPTY}"
             ),
         }
     }

@@ -90,10 +90,10 @@ pub struct Store {
     /// waits for it.
     pub in_background: Box<dyn FnMut(Task) -> Task + Send>,
     /// Returns the size of the largest spare that the disk's free space allows.
-    pub room: Arc<dyn Fn() -> usize + Send + Sync>,
-    /// Decides about an error in `patiently`. It either waits and returns None, for another
+    pub spare_bytes_max: Arc<dyn Fn() -> usize + Send + Sync>,
+    /// Decides about an error in `with_retries`. It either waits and returns None, for another
     /// attempt, or returns the error to fail with. By default, nothing is retried.
-    pub outwait: Box<dyn Fn(io::Error) -> Option<io::Error> + Send>,
+    pub wait_to_retry: Box<dyn Fn(io::Error) -> Option<io::Error> + Send>,
     reader: Reader,
     sizes: Sizes,
     hard_state: HardState,
@@ -164,8 +164,8 @@ impl Store {
                 task();
                 Box::new(|| ())
             }),
-            room: Arc::new(|| usize::MAX),
-            outwait: Box::new(Some), // Every error is final.
+            spare_bytes_max: Arc::new(|| usize::MAX),
+            wait_to_retry: Box::new(Some), // Every error is final.
             reader: Reader {
                 directory,
                 contents: Arc::new(Mutex::new(contents)),
@@ -221,7 +221,7 @@ impl Store {
         let mark = match snapshot.zip(install) {
             Some((snapshot, file)) => {
                 let stage = || stage_snapshot(&**self.directory(), snapshot.clone(), file);
-                Some(self.patiently(stage)?)
+                Some(self.with_retries(stage)?)
             }
             None => None,
         };
@@ -305,15 +305,15 @@ impl Store {
         })
     }
 
-    /// Make a file that nothing refers to yet, as often as `outwait` allows. Unlike a write
+    /// Make a file that nothing refers to yet, as often as `wait_to_retry` allows. Unlike a write
     /// to the log, this is safe to repeat, because each attempt starts afresh.
-    pub fn patiently<T>(&self, make_file: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    pub fn with_retries<T>(&self, make_file: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             let error = match make_file() {
                 Ok(made) => return Ok(made),
                 Err(error) => error,
             };
-            if let Some(fatal) = (self.outwait)(error) {
+            if let Some(fatal) = (self.wait_to_retry)(error) {
                 return Err(fatal);
             }
         }
@@ -332,7 +332,7 @@ impl Store {
         drop(spare);
         let directory = self.directory().clone();
         let spare = self.spare.clone();
-        let spare_bytes_max = self.room.clone();
+        let spare_bytes_max = self.spare_bytes_max.clone();
         let mut sizes = vec![
             self.next_segment_bytes().max(self.sizes.first),
             self.next_segment_bytes().min(self.sizes.first),
@@ -399,8 +399,8 @@ impl Store {
         let name = format!("{TORN_PREFIX}{segment:012}-{offset}");
         directory.put(&name, &directory.read_part(&source, offset, length)?)?;
         self.notes.push(format!(
-            "the last write before the stop was interrupted: {length} bytes were removed from {source} at byte \
-             {offset} and moved to {}/{name}",
+            "the last write before the stop was interrupted: {length} bytes were removed from \
+             {source} at byte {offset} and moved to {}/{name}",
             directory.label()
         ));
         let kept: Vec<String> = directory
@@ -592,14 +592,14 @@ impl Store {
             wait();
         }
         if lock(&self.spare).bytes < need {
-            // The log waits for this file, so `room` doesn't limit its size.
-            self.patiently(|| {
+            // The log waits for this file, so `spare_bytes_max` doesn't limit its size.
+            self.with_retries(|| {
                 make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first))
             })?;
         }
         self.segment = next_number(self.segment)?;
         // The new name may need a new block in the directory.
-        self.patiently(|| {
+        self.with_retries(|| {
             self.directory()
                 .rename(SPARE_FILE, &segment_name(self.segment))
         })?;
@@ -633,7 +633,7 @@ impl Store {
 
     fn update_identity(&mut self, identity: Identity) -> io::Result<()> {
         if identity != self.identity {
-            self.patiently(|| write_identity(&**self.directory(), &identity))?;
+            self.with_retries(|| write_identity(&**self.directory(), &identity))?;
             self.identity = identity;
         }
         Ok(())

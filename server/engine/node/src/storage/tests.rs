@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::directory::{Directory, OpenError};
 use super::names::{is_snapshot, is_torn};
+use super::overlay_directory::OverlayDirectory;
 use super::records::ENTRY_HEAD_BYTES;
 use super::segment::segment_name;
 use super::store::{stage_snapshot, Opened, Sizes, Store};
-use super::untouched_directory::UntouchedDirectory;
 use crate::formats_gen::SECTOR_BYTES;
 use crate::raft::messages::{Entry, HardState, Snapshot, BATCH};
 use crate::raft::saves::Save;
@@ -80,7 +80,7 @@ fn a_restart_begins_at_the_marked_snapshot() {
 }
 
 fn new_store() -> (Arc<dyn Directory>, Store) {
-    let directory: Arc<dyn Directory> = Arc::new(UntouchedDirectory::default());
+    let directory: Arc<dyn Directory> = Arc::new(OverlayDirectory::default());
     let store = start(&directory).unwrap().store;
     (directory, store)
 }

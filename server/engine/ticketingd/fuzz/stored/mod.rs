@@ -15,8 +15,8 @@ use ticketing_node::formats_gen::{IDENTITY_FILE, SECTOR_BYTES};
 use ticketing_node::raft::messages::HardState;
 use ticketing_node::raft::saves::Save;
 use ticketing_node::storage::directory::Directory;
+use ticketing_node::storage::overlay_directory::OverlayDirectory;
 use ticketing_node::storage::records::{align, encode_closing, record_bytes, Header, HEADER_BYTES};
-use ticketing_node::storage::untouched_directory::UntouchedDirectory;
 use ticketing_node::storage::wal::segment_name;
 
 use self::server::{open_store, Server, ID, SEGMENT_BYTES};
@@ -50,7 +50,7 @@ pub struct Valid {
 }
 
 pub static VALID: LazyLock<Valid> = LazyLock::new(|| {
-    let directory: Arc<dyn Directory> = Arc::new(UntouchedDirectory::default());
+    let directory: Arc<dyn Directory> = Arc::new(OverlayDirectory::default());
     let mut server = Server::start(directory.clone()).expect("a new directory");
     (1..=2).for_each(|client| server.visit(client));
     // The waiters from before a restart are held back.
@@ -141,7 +141,7 @@ fn repair(group: &mut [u8], mut chain: u32) -> u32 {
 pub fn log(input: &[u8]) -> Outcome {
     let valid = &*VALID;
     bounded(input, |packed, repairs| {
-        let directory: Arc<dyn Directory> = Arc::new(UntouchedDirectory::default());
+        let directory: Arc<dyn Directory> = Arc::new(OverlayDirectory::default());
         directory.put(IDENTITY_FILE, &valid.identity).unwrap();
         directory
             .put(&valid.snapshot_name, &valid.snapshot)
@@ -167,7 +167,7 @@ pub fn snapshot(input: &[u8]) -> Outcome {
         let (_, again) = snapshot_file::read(&written).expect("a snapshot that this server wrote");
         assert!(again.dump() == replica.dump());
 
-        let directory: Arc<dyn Directory> = Arc::new(UntouchedDirectory::default());
+        let directory: Arc<dyn Directory> = Arc::new(OverlayDirectory::default());
         let hard_state = Some(HardState {
             term: meta.term,
             vote: None,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ring::hmac;
 use ticketing_node::cluster::effects::{Interpreter, NodeIo};
-use ticketing_node::cluster::node::{ClusterNode, Surroundings};
+use ticketing_node::cluster::node::{ClusterNode, NodeEnvironment};
 use ticketing_node::cluster::snapshot_file::{self, PIECE_BYTES};
 use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{Compacted, File, NodeSettings, Outgoing, SnapshotPolicy};
@@ -122,7 +122,7 @@ impl Server {
                 ..SnapshotPolicy::default()
             },
         };
-        let surroundings = Surroundings {
+        let environment = NodeEnvironment {
             limits: Limits::default(),
             secrets: Vec::new(),
             log: Logger::silent(),
@@ -135,7 +135,7 @@ impl Server {
             settings,
             restored,
             snapshot_file.as_deref(),
-            surroundings,
+            environment,
             now,
         )
         .ok()?;

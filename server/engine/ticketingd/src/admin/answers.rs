@@ -3,7 +3,7 @@
 use ticketing_node::cluster::status::{ClusterStatus, Kind, MemberStatus};
 use ticketing_node::dispatcher::{Connection, Mode};
 use ticketing_node::raft::state::Role as RaftRole;
-use ticketing_table::keys::Names;
+use ticketing_table::keys::KeyRefs;
 use ticketing_table::table::{Table, MS};
 
 use super::calls::Host;
@@ -211,7 +211,7 @@ pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
     }
 }
 
-fn keys(table: &Table, names: &Names) -> Vec<Vec<u8>> {
+fn keys(table: &Table, names: &KeyRefs) -> Vec<Vec<u8>> {
     names
         .cells()
         .iter()

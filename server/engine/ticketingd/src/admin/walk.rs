@@ -182,14 +182,14 @@ impl<T: prost::Message> Walk<T> {
 #[cfg(test)]
 mod tests {
     use ticketing_table::counts::End;
-    use ticketing_table::keys::Names;
+    use ticketing_table::keys::KeyRefs;
     use ticketing_table::table::Limits;
 
     use super::*;
 
     fn hold(table: &mut Table, key: u64) -> u64 {
         let cell = table.keys.find_or_add(&key.to_be_bytes());
-        table.hold(Names::One(cell), 1, key, 1000, 0)
+        table.hold(KeyRefs::One(cell), 1, key, 1000, 0)
     }
 
     #[test]

@@ -143,7 +143,7 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use ticketing_table::constants_gen::HOLDER_LIMIT_SHARED;
-    use ticketing_table::keys::Names;
+    use ticketing_table::keys::KeyRefs;
     use ticketing_table::table::Limits;
 
     use super::*;
@@ -165,7 +165,7 @@ mod tests {
         let key = |number: u64| format!("{number:05}").into_bytes();
         for number in (0..MANY).rev() {
             let cell = table.keys.find_or_add(&key(number));
-            table.hold(Names::One(cell), 1, number, 1000, 0);
+            table.hold(KeyRefs::One(cell), 1, number, 1000, 0);
         }
         let mut search = Search::new(Vec::new(), Some((0, key(9))));
         assert_eq!(
@@ -184,7 +184,13 @@ mod tests {
         for (key, clients) in [(b"a", 1..MANY), (b"b", MANY..MANY + 1), (b"c", 0..1)] {
             let cell = table.keys.find_or_add(key);
             for client in clients {
-                table.hold(Names::new(&[cell], HOLDER_LIMIT_SHARED), client, 1, 1000, 0);
+                table.hold(
+                    KeyRefs::new(&[cell], HOLDER_LIMIT_SHARED),
+                    client,
+                    1,
+                    1000,
+                    0,
+                );
             }
         }
         let mut search = Search::new(b"no key".into(), None);

@@ -25,7 +25,7 @@ use mio::{Events, Interest, Poll, Waker};
 use ticketing_node::dispatcher::{Dispatcher, MemoryDispatcher, PART_BYTES};
 use ticketing_node::logger::Logger;
 use ticketing_table::table::MS;
-use ticketing_table::trim::Trims;
+use ticketing_table::trim::TrimSchedule;
 
 use self::clients::Clients;
 use self::core::Core;
@@ -72,7 +72,7 @@ pub struct Server<C> {
     /// What that thread has found.
     file_updates: Receiver<Update>,
     /// Decides when to return freed memory to the system.
-    trims: Trims,
+    trims: TrimSchedule,
     /// Scratch space for reading from clients and peers.
     buffer: Vec<u8>,
     /// When the next turn must begin even without an event.
@@ -347,7 +347,7 @@ impl<C: Core> Server<C> {
             admin,
             reload_requests,
             file_updates,
-            trims: Trims::default(),
+            trims: TrimSchedule::default(),
             buffer: vec![0; PART_BYTES],
             due_ns: now,
             tick_ns: now + TICK_NS,
@@ -458,7 +458,7 @@ impl<C: Core> Server<C> {
     }
 
     fn write_clients(&mut self, now: u64) {
-        while let Some(handle) = self.core.dispatcher().next_with_news() {
+        while let Some(handle) = self.core.dispatcher().next_dirty() {
             self.clients
                 .write(self.poll.registry(), &mut self.core, handle, now);
         }
@@ -517,7 +517,7 @@ impl<C: Core> Server<C> {
                         .socket
                         .on_event(event)
                     {
-                        self.core.dispatcher().announce(handle);
+                        self.core.dispatcher().mark_dirty(handle);
                     }
                     self.clients.queues.offer(self.core.dispatcher(), handle);
                 }

@@ -3,8 +3,8 @@
 //! The server never takes a setting from this file. systemd sets the variables, so that drop-ins
 //! work.
 
+mod mistakes;
 mod reader;
-mod slips;
 
 use std::ffi::OsString;
 use std::io::{self, Read};
@@ -58,7 +58,7 @@ pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
             explain(&error)
         )]);
     }
-    let mistakes = slips::find(&String::from_utf8_lossy(&content));
+    let mistakes = mistakes::find(&String::from_utf8_lossy(&content));
     let warnings = Vec::from_iter(
         mistakes
             .iter()
@@ -163,7 +163,7 @@ fn read(path: &Path) -> Checked<String> {
 }
 
 fn report(path: &Path, file: &str) -> Vec<String> {
-    slips::find(file)
+    mistakes::find(file)
         .iter()
         .map(|mistake| format!("{}, {}", path.display(), mistake.text))
         .collect()

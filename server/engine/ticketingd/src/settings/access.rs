@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
-use super::doors::{Privilege, Privileged};
 use super::error::Checked;
 use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
+use super::privileges::{Privilege, Privileged};
 use super::secrets;
 
 const BLANKS: &[u8] = b" \t";

@@ -22,7 +22,7 @@ from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE, AdminError
 from ticketing_server.cluster import founding, snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.driver.disk.opening import lock_directory, open_store
-from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
+from ticketing_server.driver.disk.overlay_directory import OverlayDirectory
 from ticketing_server.protocol.formats_gen import SETTING_ASIDE_FILE
 from ticketing_server.protocol.limits import TOKEN_FLOOR_END
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
@@ -283,7 +283,7 @@ def _opened(path: Path) -> Iterator[Opened]:
 def _opened_untouched(path: Path) -> Iterator[Opened]:
     """Like `_opened`, but nothing on the disk changes."""
     with explaining_errors(path), closing(lock_directory(path, only_check=True)) as directory:
-        yield open_store(UntouchedDirectory(directory))
+        yield open_store(OverlayDirectory(directory))
 
 
 @contextmanager

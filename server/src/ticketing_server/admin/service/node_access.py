@@ -23,7 +23,7 @@ _LOG_NOT_APPLIED = (
 )
 
 
-class DriverKeeper:
+class DriverNodeAccess:
     """Implements `host.NodeAccess` for a `NodeDriver`."""
 
     def __init__(self, driver: NodeDriver, *, is_alone: bool) -> None:

@@ -8,8 +8,8 @@ from contextlib import closing
 from pathlib import Path
 
 from ticketing_server.cluster import snapshot_file
+from ticketing_server.driver.disk.overlay_directory import OverlayDirectory
 from ticketing_server.driver.disk.real_directory import LOCK, RealDirectory
-from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.driver.entropy import secret_numbers
 from ticketing_server.protocol.formats_gen import SETTING_ASIDE_FILE
 from ticketing_server.protocol.limits import TABLE_VERSION
@@ -27,7 +27,7 @@ def lock_directory(path: Path, *, only_check: bool = False) -> RealDirectory:
     if not only_check and os.path.exists(path / IDENTITY) and not os.path.lexists(path / LOCK):
         # Creating the lock file is a write too. It is rarely missing, so the log is read twice.
         with closing(RealDirectory(path, only_check=True)) as directory:
-            open_store(UntouchedDirectory(directory))
+            open_store(OverlayDirectory(directory))
     return RealDirectory(path, only_check=only_check)
 
 

@@ -26,7 +26,7 @@ class Space:
         return max(0, self._free_bytes(wanted + reserved) - reserved)
 
     def for_segment(self) -> int:
-        """See `Store.room`."""
+        """See `Store.spare_bytes_max`."""
         if self.reserved_bytes is None:
             # A restarted node can't apply its log, and so replace it, until it takes new entries.
             return DEFAULT_SIZES.first

@@ -90,7 +90,7 @@ class Writer:
         """Other threads that write to the directory. Protected by `_other_threads_lock`."""
         self._other_threads_lock = Lock()
         store.in_background = self._in_background
-        store.outwait = self._outwait
+        store.wait_to_retry = self._wait_to_retry
         self._thread = Thread(target=self._run, name="wal", daemon=True)
         self._thread.start()
 
@@ -151,7 +151,7 @@ class Writer:
     def write_stop_file(self, name: str) -> None:
         """Mark the directory, so that the node can't start again."""
         write = partial(write_stop_file, self._store.directory, name)
-        self._jobs.put(_Call(partial(self._store.patiently, write), None))
+        self._jobs.put(_Call(partial(self._store.with_retries, write), None))
 
     def close(self) -> None:
         """Finish all queued writes, and stop all threads.
@@ -241,7 +241,7 @@ class Writer:
             self._unwritten = None
 
     def _mark(self, mark: Mark, drop_below: int) -> None:
-        self._store.patiently(self._write_succession)
+        self._store.with_retries(self._write_succession)
         self._store.mark_snapshot(mark)
         self._store.drop_below(drop_below)
 
@@ -250,8 +250,8 @@ class Writer:
             self.shortage = shortage
             self._call_back(self._events.full, shortage is not None)
 
-    def _outwait(self, error: OSError) -> bool:
-        """See `Store.outwait`."""
+    def _wait_to_retry(self, error: OSError) -> bool:
+        """See `Store.wait_to_retry`."""
         if not _is_temporary(error):
             return False
         self._report_full(error)

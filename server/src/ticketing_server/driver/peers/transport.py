@@ -39,7 +39,7 @@ from ticketing_server.peers.handshake import (
 )
 from ticketing_server.peers.messages import PeerHello
 from ticketing_server.peers.relays import relayed_client
-from ticketing_server.peers.round_trips import lately_to_majority, of_majority
+from ticketing_server.peers.round_trips import of_majority, recent_to_majority
 from ticketing_server.raft.messages import COPIED_TERM, InstallSnapshot, Reverted
 from ticketing_server.settings.addresses import Address
 
@@ -176,7 +176,7 @@ class Peers:
         the leader lease on a slow network.
         """
         round_trips = (pair.round_trip for pair in self._pairs.values())
-        self.host.measured(lately_to_majority(round_trips, len(self.settings.addresses)))
+        self.host.measured(recent_to_majority(round_trips, len(self.settings.addresses)))
 
     def secrets_differ(self) -> bool:
         """Return whether a handshake has just failed because of the cluster secret."""

@@ -44,9 +44,9 @@ class TimedTable(GrantingTable):
 
     def __init__(self, first_token: int) -> None:
         super().__init__(first_token)
-        self._is_behind = False
+        self._has_overdue_leases = False
         """Whether some expired leases are still waiting to be processed."""
-        self._held_until = 0
+        self._failover_grace_end = 0
         """The end of the failover grace period.
 
         Waiters from earlier terms keep their priority until then.
@@ -70,7 +70,7 @@ class TimedTable(GrantingTable):
         if not self._configured:
             self._configured = True
             if limits.restart_grace_ms:
-                self._grace_until = now_ns + limits.restart_grace_ms * MS
+                self._pause_end = now_ns + limits.restart_grace_ms * MS
         self._limits = limits
 
     @property
@@ -84,7 +84,7 @@ class TimedTable(GrantingTable):
 
         Grants are paused when clients may still hold leases that the table doesn't know about.
         """
-        return self._grace_until
+        return self._pause_end
 
     def hold_grants_until(self, until_ns: int) -> None:
         """Stop granting keys until `until_ns`.
@@ -93,7 +93,7 @@ class TimedTable(GrantingTable):
         exist if the table was restored from a backup, or from a node whose cluster has permanently
         lost its majority.
         """
-        self._grace_until = until_ns
+        self._pause_end = until_ns
 
     def begin_term(self, term: Term, now_ns: int) -> None:
         """Begin a new term, dropping all connections but giving clients time to reconnect.
@@ -113,17 +113,17 @@ class TimedTable(GrantingTable):
         self.connections = {}
         self.held_back += self.attached
         self.attached = 0
-        self._held_until = now_ns + term.failover_grace_ms * MS
+        self._failover_grace_end = now_ns + term.failover_grace_ms * MS
         # `floor_ns` must never decrease, because a reply to an extend request may already have
         # promised that a lease lasts until that time.
-        self._leases.floor_ns = max(self._leases.floor_ns, self._held_until)
+        self._leases.floor_ns = max(self._leases.floor_ns, self._failover_grace_end)
         if term.token_floor < TOKEN_FLOOR_END:
             self.skip_tokens_to(term.token_floor)
-        self._detach_at = self._held_until if self.held_back else NEVER
+        self._detach_at = self._failover_grace_end if self.held_back else NEVER
         if self.held_back:
             # Version 3 clients can't resume waiting after they reconnect, so find and remove their
             # waiters.
-            self._look_at_all()
+            self._start_scan()
 
     def wake_at(self) -> int:
         """Return the time by which `apply` must be called again, or `NEVER` if nothing is
@@ -132,7 +132,7 @@ class TimedTable(GrantingTable):
             self._leases.earliest_ns,
             self._waits.earliest_ns,
             self._graces.earliest_ns,
-            NEVER if self._grace_until is None else self._grace_until,
+            NEVER if self._pause_end is None else self._pause_end,
             0 if self._scan_end or self.pending else self._detach_at,
         )
 
@@ -143,16 +143,16 @@ class TimedTable(GrantingTable):
             kind.open(now_ns)
         if self.pending:
             self._serve_pending(now_ns)
-        while self._work < WORK_PER_TURN and self._do_next(now_ns):
+        while self._work < WORK_PER_TURN and self._handle_next(now_ns):
             pass
         if any(kind.first_due(now_ns) is not None for kind in kinds):
             self._serve_quiet_connections(now_ns)
             self._serve_waiters(now_ns)
-        self._is_behind = self._leases.first_due(now_ns) is not None
+        self._has_overdue_leases = self._leases.first_due(now_ns) is not None
         for kind in kinds:
             kind.look_ahead()
 
-    def _do_next(self, now_ns: int) -> bool:
+    def _handle_next(self, now_ns: int) -> bool:
         """Process the earliest expired deadline, or return False if there is nothing to do.
 
         On a tie, leases come first, then waits, then grace periods.
@@ -166,7 +166,7 @@ class TimedTable(GrantingTable):
             (leases.first_due(now_ns), leases),
             (waits.first_due(now_ns), waits),
             (graces.first_due(now_ns), graces),
-            (self._grace_until, _RESTART_GRACE),
+            (self._pause_end, _RESTART_GRACE),
             (self._detach_at, _FAILOVER_GRACE),
         ):
             if due is not None and due < first:
@@ -185,13 +185,13 @@ class TimedTable(GrantingTable):
         elif kind_due is graces:
             self._give_up(graces.take_first(), "disconnected", now_ns)
         elif kind_due is _RESTART_GRACE:
-            self._grace_until = None
-            self._look_at_all()
+            self._pause_end = None
+            self._start_scan()
         elif kind_due is _FAILOVER_GRACE:
             self._detach_at = NEVER
-            self._look_at_all()
+            self._start_scan()
         else:
-            self._look_at_some(now_ns)
+            self._continue_scan(now_ns)
         return True
 
     def _end_overdue(self, keys: tuple[bytes, ...], now: int) -> None:
@@ -241,14 +241,14 @@ class TimedTable(GrantingTable):
         """
         work_max = self._work + WORK_PER_TURN // 4
         if not self._scan_end:
-            self._look_at_all()
+            self._start_scan()
         while self._scan_end and self._work < work_max:
-            waiter = self._next_look
+            waiter = self._scan_next
             if waiter.joined < self._scan_end and self._expire_for(waiter, now):
                 self._work += WORK_PER_END
             else:
                 # The regular budget is used up, so this call advances by only one waiter.
-                self._look_at_some(now)
+                self._continue_scan(now)
 
     def _expire_for(self, waiter: Waiter, now: int) -> bool:
         """Remove one expired ticket that blocks a waiter, or else time the waiter out if it is due.
@@ -266,32 +266,32 @@ class TimedTable(GrantingTable):
             self._wait_over(waiter, now)
         return wait_end <= now
 
-    def _look_at_all(self) -> None:
+    def _start_scan(self) -> None:
         """Start scanning for waiters that should be detached, removed or granted their keys."""
         if self._scan_end:
             self._looks_again = True
         elif self.line.end.after is not self.line.end:
             self._scan_end = self._next_join
-            self._next_look = self.line.end.after
+            self._scan_next = self.line.end.after
 
-    def _look_at_some(self, now: int) -> None:
+    def _continue_scan(self, now: int) -> None:
         """Check waiters, oldest first, until one changes state or the work budget runs out."""
         while True:
-            waiter = self._next_look
+            waiter = self._scan_next
             if waiter.joined >= self._scan_end:
                 again = self._looks_again
                 self._looks_again = False
                 self._scan_end = 0
-                self._next_look = self.line.end
+                self._scan_next = self.line.end
                 if again:
-                    self._look_at_all()
+                    self._start_scan()
                 return
-            self._next_look = waiter.after
+            self._scan_next = waiter.after
             self._work += 1
-            if self._look_at(waiter, now) or self._work >= WORK_PER_TURN:
+            if self._visit(waiter, now) or self._work >= WORK_PER_TURN:
                 return
 
-    def _look_at(self, waiter: Waiter, now: int) -> bool:
+    def _visit(self, waiter: Waiter, now: int) -> bool:
         """Update one waiter by detaching it, removing it or granting its request, as needed.
 
         Return whether the waiter's state changed.
@@ -306,7 +306,7 @@ class TimedTable(GrantingTable):
             return False
         if link.leaves:
             self._give_up(waiter, "disconnected", now)
-        elif link.term == ENDED or now >= self._held_until:
+        elif link.term == ENDED or now >= self._failover_grace_end:
             self._detach(waiter, now)
         else:
             return False
@@ -325,7 +325,7 @@ class TimedTable(GrantingTable):
             self.attached -= len(link.waiters)
             self.held_back += len(link.waiters)
             link.term = ENDED
-            self._look_at_all()
+            self._start_scan()
             return
         keys: set[bytes] = set()
         for waiter in waiters:

@@ -2,7 +2,7 @@
 
 This file is about speed alone, and you can skip it when you learn the rules. `LockTable` gives the
 same replies, state and metrics without it, and the tests run both ways. It is the counterpart of
-`plain.rs` in the compiled table.
+`fast_path.rs` in the compiled table.
 
 A function call costs about as much as a whole request does here. The loop therefore repeats the
 few steps of `_hold` and `_end` that apply, with local variables, and adds up its counts at the end.
@@ -28,7 +28,7 @@ class FastTable(LockTable):
     """A lock table that executes uncontended acquire and release requests inline."""
 
     def _execute_runs(self, runs: Iterable[Run], now: int) -> None:
-        if self._is_behind or self._grace_until is not None:
+        if self._has_overdue_leases or self._pause_end is not None:
             # Any key may still have an expired ticket, or grants are paused.
             super()._execute_runs(runs, now)
             return
@@ -60,7 +60,7 @@ class FastTable(LockTable):
                             (lease_ms,) = _unpack_lease_ms(operand)
                             if 0 < lease_ms <= limits.max_lease_ms and lease_ms <= c.LEASE_MS_MAX:
                                 ends_ns = now + lease_ms * MS
-                                bucket = self._leases.by_place.get(ends_ns >> BUCKET_BITS)
+                                bucket = self._leases.by_interval.get(ends_ns >> BUCKET_BITS)
                                 if not bucket or len(bucket) >= BUCKET_ITEMS:
                                     bucket = self._leases.bucket(ends_ns)
                                 lease = Lease(bucket, ends_ns, now)

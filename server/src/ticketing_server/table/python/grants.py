@@ -73,7 +73,7 @@ class GrantingTable(QueueingTable):
     def _can_be_granted(self, waiter: Waiter) -> bool:
         """Whether a waiter is attached, and is first in line for keys that all have room for it."""
         link = waiter.link
-        if self._grace_until is not None or link is None or link.term != self.term:
+        if self._pause_end is not None or link is None or link.term != self.term:
             return False
         for key in waiter.keys:
             if key in self.held and not self._has_room(key, waiter.limit):
@@ -108,7 +108,7 @@ class GrantingTable(QueueingTable):
                 return False
             if not self._has_room(key, limit):
                 return False
-        return self._grace_until is None
+        return self._pause_end is None
 
     # Other changes that may unblock a waiter
 
@@ -125,9 +125,9 @@ class GrantingTable(QueueingTable):
         available.
         """
         if waiter.link is not None:
-            self._pass_over(waiter)
+            self._mark_detached(waiter)
         waiter.forget_deadlines()
-        self._enter(waiter, link, wait_ms, lease_ms, now)
+        self._start_wait(waiter, link, wait_ms, lease_ms, now)
         if self._can_be_granted(waiter):
             self._grant(waiter, now)
         elif wait_ms == c.WAIT_MS_TRY:

@@ -129,7 +129,7 @@ def pieces(table: LockTable) -> Iterator[bytes]:
 
 def _head(table: LockTable, tickets: int) -> bytes:
     """Return the part of the serialised table that comes before the tickets."""
-    grace = table._grace_until
+    grace = table._pause_end
     image = bytearray(_BYTE.pack(table.version))
     image += _LIMIT_NUMBERS.pack(*(getattr(table._limits, name) for name in _LIMITS))
     image += _HEAD.pack(
@@ -137,9 +137,9 @@ def _head(table: LockTable, tickets: int) -> bytes:
         grace or 0,
         table.term,
         table._leases.floor_ns,
-        table._held_until,
+        table._failover_grace_end,
         _LOOKS_AGAIN * table._looks_again + _HOLDS_BACK * (table._detach_at != NEVER),
-        _number_of(table._next_look),
+        _number_of(table._scan_next),
         table._scan_end,
         table.next_token - 1,
         table._next_join,
@@ -259,10 +259,10 @@ class _Loader:
         table.version = version
         table._limits = limits
         table._configured = bool(flags & _IS_CONFIGURED)
-        table._grace_until = grace if has_grace else None
+        table._pause_end = grace if has_grace else None
         table.term = term
         table._leases.floor_ns = floor
-        table._held_until = failover_grace_end
+        table._failover_grace_end = failover_grace_end
         self._check(scan_flags <= _LOOKS_AGAIN + _HOLDS_BACK, "the waiter scan has unknown flags")
         self._check(scan_end <= next_join, "the waiter scan includes waiters that haven't joined")
         self._check(
@@ -279,14 +279,14 @@ class _Loader:
         for _ in range(waiters):
             waiter = self._waiter(table)
             if waiter.joined == scan_next:
-                table._next_look = waiter
+                table._scan_next = waiter
         self._section = ("byte", self._at)
         if version >= SHARING_VERSION:
             self._pending(table)
         self._check(table._next_join <= next_join, "the next join number is already in use")
         table._next_join = next_join
         self._check(
-            _number_of(table._next_look) == scan_next, "the next waiter to scan doesn't exist"
+            _number_of(table._scan_next) == scan_next, "the next waiter to scan doesn't exist"
         )
         self._check(self._at == len(self._image), "too many bytes")
         return table

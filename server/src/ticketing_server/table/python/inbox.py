@@ -21,7 +21,7 @@ class PythonInbox:
         self.late: set[int] = set()
         self._table = table
         self._links: dict[int, Link] = {}
-        self._rests: dict[int, bytes] = {}
+        self._partial_frames: dict[int, bytes] = {}
         self._runs: list[Run] = []
         self._later: list[Run] = []
         """The requests that the previous turn deferred."""
@@ -37,8 +37,8 @@ class PythonInbox:
 
     def feed(self, number: int, data: bytes) -> tuple[bytes, bytes] | None:
         """See `Inbox.feed`."""
-        if self._rests:
-            data = self._rests.pop(number, b"") + data
+        if self._partial_frames:
+            data = self._partial_frames.pop(number, b"") + data
         commands = split_uniform(data)
         if commands is not None:
             self._runs.append((self._links[number], commands))
@@ -53,7 +53,7 @@ class PythonInbox:
         if bad is not None:
             return b"".join(pongs), data[used:]
         if used < len(data):
-            self._rests[number] = data[used:]
+            self._partial_frames[number] = data[used:]
         return (b"".join(pongs), b"") if pongs else None
 
     def add(self, number: int, commands: list[Command]) -> None:
@@ -67,7 +67,7 @@ class PythonInbox:
 
     def detach(self, number: int) -> None:
         """See `Inbox.detach`."""
-        self._rests.pop(number, None)
+        self._partial_frames.pop(number, None)
         self._runs.append((self._links.pop(number), [DISCONNECT_COMMAND]))
 
     def turn(self, now_ns: int) -> tuple[Replies, int, bool]:

@@ -147,7 +147,7 @@ class LockTable(TimedTable):
 
         Return False if the rest of the connection's batch must be ignored.
         """
-        if self._is_behind and op not in (CONNECT, DISCONNECT, FORBIDDEN):
+        if self._has_overdue_leases and op not in (CONNECT, DISCONNECT, FORBIDDEN):
             self._end_overdue_for(link, op, request_id, operand, keys_named(op, tail), now)
         if op == ACQUIRE:
             return self._acquire(link, request_id, operand, (tail,), 1, now)
@@ -261,7 +261,9 @@ class LockTable(TimedTable):
 
     def _suits_fast_path(self, ticket: Ticket, link: Link) -> bool:
         """Whether a client has this ticket for a single exclusive key, and no lease is overdue."""
-        return type(ticket) is Ticket and ticket.client == link.client and not self._is_behind
+        return (
+            type(ticket) is Ticket and ticket.client == link.client and not self._has_overdue_leases
+        )
 
     def _release_keys(
         self, link: Link, request_id: bytes, token: bytes, keys: tuple[bytes, ...], now: int
@@ -288,7 +290,7 @@ class LockTable(TimedTable):
         if ticket is None:
             link.out += NOT_HELD, request_id
             self._results["extend", "not_held"] += 1
-            if self._grace_until is None and int.from_bytes(token, "big") < self.oldest_token:
+            if self._pause_end is None and int.from_bytes(token, "big") < self.oldest_token:
                 self._report_old_token(link, token, key)
             return True
         if link.prefix and is_outside(ticket.keys, link.prefix):

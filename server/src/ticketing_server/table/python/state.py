@@ -109,11 +109,11 @@ class TableState(Tokens):
         self.hold = new_histogram()
         self.queue_lengths = QueueLengths()
         self._limits = Limits()
-        self._grace_until: int | None = None
+        self._pause_end: int | None = None
         """When the pause of grants ends, or None if grants aren't paused."""
         self._configured = False
         self._next_join = 1
-        self._next_look = self.line.end
+        self._scan_next = self.line.end
         """The next waiter to check while the table is scanning all waiters."""
         self._work = 0
         """The work done in the current call to `apply`, measured in keys processed."""

@@ -44,7 +44,7 @@ class QueueingTable(TicketTable):
             waiter = SharedWaiter(link.client, request_id, keys, self._next_join, limit)
         self._next_join += 1
         self._enqueue(waiter)
-        self._enter(waiter, link, wait_ms, lease_ms, now)
+        self._start_wait(waiter, link, wait_ms, lease_ms, now)
 
     def _enqueue(self, waiter: Waiter) -> None:
         """Add a new waiter to the back of the queue for each of its keys.
@@ -68,7 +68,9 @@ class QueueingTable(TicketTable):
         self.waiting.setdefault(waiter.owner, []).append(waiter)
         self.line.add(waiter)
 
-    def _enter(self, waiter: Waiter, link: Link, wait_ms: int, lease_ms: int, now: int) -> None:
+    def _start_wait(
+        self, waiter: Waiter, link: Link, wait_ms: int, lease_ms: int, now: int
+    ) -> None:
         """Attach a detached waiter, using the timeout and lease from its latest request."""
         waiter.lease_ms = lease_ms
         waiter.arrived_ns = now
@@ -102,7 +104,7 @@ class QueueingTable(TicketTable):
         """
         return waiter.link is not None and waiter.link.term != self.term
 
-    def _pass_over(self, waiter: Waiter) -> None:
+    def _mark_detached(self, waiter: Waiter) -> None:
         """Detach a waiter. It stays in its queues, but later waiters can overtake it."""
         link = waiter.link
         assert link is not None
@@ -118,7 +120,7 @@ class QueueingTable(TicketTable):
 
     def _detach(self, waiter: Waiter, now: int) -> None:
         self._work += len(waiter.keys)
-        self._pass_over(waiter)
+        self._mark_detached(waiter)
         self._set_grace(waiter, now + self._limits.reattach_grace_ms * MS)
 
     def _give_up(self, waiter: Waiter, reason: str, now: int) -> None:
@@ -139,13 +141,13 @@ class QueueingTable(TicketTable):
         count = len(waiter.keys)
         self._work += count
         if waiter.link is not None:
-            self._pass_over(waiter)
+            self._mark_detached(waiter)
         waiter.forget_deadlines()
         self.detached -= 1
         if count > 1:
             self.waiting_sets -= 1
-        if waiter is self._next_look:
-            self._next_look = waiter.after
+        if waiter is self._scan_next:
+            self._scan_next = waiter.after
         self.line.remove(waiter)
         others = self.waiting.pop(waiter.owner)
         if len(others) > 1:

@@ -4,7 +4,7 @@
 use std::mem::take;
 
 use super::{ClusterNode, SNAPSHOT_REJECTED};
-use crate::cluster::log_room::{self, LogRoom};
+use crate::cluster::log_usage::{self, LogUsage};
 use crate::cluster::replica::Checksum;
 use crate::cluster::serving::{DISK_FULL, LOG_GONE};
 use crate::logger::{Level, Value};
@@ -85,7 +85,7 @@ impl<S> ClusterNode<S> {
     /// to, the node counts as full while its log is at its limit.
     pub fn disk_full(&mut self, is_full: bool, cause: &str, now: u64) {
         self.has_disk_shortage = is_full;
-        let (is_full, cause) = if !is_full && self.eighths >= log_room::FULL {
+        let (is_full, cause) = if !is_full && self.used_eighths >= log_usage::FULL {
             (true, LOG_FULL)
         } else {
             (is_full, cause)
@@ -111,7 +111,7 @@ impl<S> ClusterNode<S> {
             .set_full(true, LOG_GONE, self.proposals.take_unsynced(&self.raft));
     }
 
-    pub fn log_room(&self) -> &LogRoom {
+    pub fn log_usage(&self) -> &LogUsage {
         &self.snapshots.log_usage
     }
 
@@ -122,13 +122,13 @@ impl<S> ClusterNode<S> {
 
     /// Treat a log that has reached its limit like a full disk.
     pub(super) fn check_log_usage(&mut self, now: u64) {
-        let before = self.eighths;
-        self.eighths = self.snapshots.log_usage.eighths();
-        if before < log_room::NEARLY_FULL && self.eighths >= log_room::NEARLY_FULL {
+        let before = self.used_eighths;
+        self.used_eighths = self.snapshots.log_usage.used_eighths();
+        if before < log_usage::NEARLY_FULL && self.used_eighths >= log_usage::NEARLY_FULL {
             self.event(Level::Warning, "log_limit", LOG_NEARLY_FULL, Vec::new());
         }
-        let was_full = before >= log_room::FULL;
-        let is_full = self.eighths >= log_room::FULL;
+        let was_full = before >= log_usage::FULL;
+        let is_full = self.used_eighths >= log_usage::FULL;
         if was_full != is_full && !self.has_disk_shortage {
             if is_full {
                 self.event(Level::Warning, "log_limit", LOG_FULL, Vec::new());

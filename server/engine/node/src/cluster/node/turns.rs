@@ -276,7 +276,7 @@ impl<S> ClusterNode<S> {
     /// Any other node answers nobody. That includes a leader that has just stepped down, because
     /// `end_turn` has already dropped its proposals and closed the connections that it served.
     fn may_apply(&self) -> bool {
-        !self.raft.is_leader() || self.raft.is_confirmed()
+        !self.raft.is_leader() || self.raft.has_leader_lease()
     }
 
     /// Apply the next committed entry, and deliver its replies if it is one of `proposals`.
@@ -297,7 +297,7 @@ impl<S> ClusterNode<S> {
             "replies are delivered only in the term of their proposal"
         );
         debug_assert!(
-            self.raft.is_confirmed(),
+            self.raft.has_leader_lease(),
             "replies are delivered only under the leader lease"
         );
         self.serving.apply(entry, &proposed.runs, now)?;

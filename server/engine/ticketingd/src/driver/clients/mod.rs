@@ -206,7 +206,7 @@ impl Clients {
                     .tls_failed(handle, "the handshake was not finished", now)
             }
             Ok(_) if has_ended => core.dispatcher().eof(handle, now),
-            Ok(_) if wants_write => core.dispatcher().announce(handle),
+            Ok(_) if wants_write => core.dispatcher().mark_dirty(handle),
             Ok(_) => {}
         }
         self.queues.offer(core.dispatcher(), handle);

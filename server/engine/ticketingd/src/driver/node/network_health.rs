@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ticketing_node::cluster::status::leader_slot;
 use ticketing_node::logger::{Fields, Level, Logger, Value};
 use ticketing_node::raft::core::Raft;
-use ticketing_node::raft::giving_way::Cause;
+use ticketing_node::raft::step_down::Cause;
 use ticketing_node::raft::timing::Timing;
 use ticketing_node::SECOND;
 use ticketing_table::table::MS;
@@ -27,7 +27,7 @@ const MTU: &str =
 /// Return the longest round trip to a quorum with which the leader lease is renewed before it ends,
 /// without a timeout extension.
 fn round_trip_max_ns(timing: &Timing) -> u64 {
-    timing.confirmed_for_ns - timing.heartbeat_ns
+    timing.leader_lease_ns - timing.heartbeat_ns
 }
 
 fn limit(timing: &Timing) -> String {
@@ -50,7 +50,7 @@ pub fn too_far(peers: &Peers, raft: &Raft) -> Option<String> {
         }
         Some(slot)
             if !raft.is_leader()
-                && peers.to_majority_ns(slot) >= timing.confirmed_for_ns + raft.timer.extra_ns =>
+                && peers.to_majority_ns(slot) >= timing.leader_lease_ns + raft.timer.extra_ns =>
         {
             "the leader"
         }
@@ -96,7 +96,7 @@ impl Findings {
                 .into_iter()
                 .filter_map(|node| raft.configuration().slot_of(node))
                 .collect(),
-            step_down: raft.setbacks.last,
+            step_down: raft.campaign_backoff.last,
             timing: raft.timing,
             extra_ns: raft.timer.extra_ns,
         }

@@ -573,8 +573,8 @@ impl Backend for NodeDriver {
             counts: &self.counts,
             redirects: &node.serving.mode.redirects,
             log_free_bytes: node
-                .log_room()
-                .left()
+                .log_usage()
+                .free_bytes()
                 .min(self.counts.disk_free_bytes as u64),
             slow_sync_ns: self.health.slow_sync_ns(node, now),
             round_trips_ns: peers.map_or(Vec::new(), Peers::round_trips_ns),

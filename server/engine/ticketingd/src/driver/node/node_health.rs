@@ -74,7 +74,7 @@ pub struct NodeHealth {
 fn grants_held_ns(node: &Node, now: u64) -> u64 {
     node.replica()
         .table
-        .grace_until
+        .pause_end
         .unwrap_or(0)
         .saturating_sub(node.cluster_time(now))
 }
@@ -84,7 +84,7 @@ fn grants_held_ns(node: &Node, now: u64) -> u64 {
 pub fn is_restore_pause(node: &Node) -> bool {
     node.replica()
         .table
-        .grace_until
+        .pause_end
         .is_none_or(|until_ns| !is_founding_pause(until_ns))
         || grants_held_ns(node, node.raft().now_ns) == 0
 }
@@ -395,7 +395,7 @@ impl NodeHealth {
                         .tickets
                         .iter()
                         .map(|(ticket, _)| table.lease_end(ticket));
-                    let end_ns = ends.chain(table.grace_until).max().unwrap_or(0);
+                    let end_ns = ends.chain(table.pause_end).max().unwrap_or(0);
                     gone.restart_at_ns = now + end_ns.saturating_sub(raft.cluster_time(now));
                 }
                 gone.is_logged = true;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use ticketing_node::cluster::node::{ClusterNode, Surroundings};
+use ticketing_node::cluster::node::{ClusterNode, NodeEnvironment};
 use ticketing_node::cluster::snapshot_file;
 use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
@@ -13,9 +13,9 @@ use ticketing_node::logger::{Level, Logger};
 use ticketing_node::raft::configuration::{founding_version, Configuration};
 use ticketing_node::raft::messages::{Entry, FOUND, NOOP};
 use ticketing_node::storage::directory::{Directory, OpenError, KEEP_NEWER};
+use ticketing_node::storage::overlay_directory::OverlayDirectory;
 use ticketing_node::storage::stop_files::refuse_if_stopped;
 use ticketing_node::storage::store::{Opened, Sizes, Store};
-use ticketing_node::storage::untouched_directory::UntouchedDirectory;
 use ticketing_table::table::TABLE_VERSION;
 
 use super::disk::{self, nesting};
@@ -45,7 +45,7 @@ pub fn lock(path: &Path) -> Result<disk::Locked, OpenError> {
 
 /// Lock a directory, and keep all changes to it in memory.
 pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
-    Ok(Arc::new(UntouchedDirectory::new(
+    Ok(Arc::new(OverlayDirectory::new(
         disk::lock(path, true)?.directory,
     )?))
 }
@@ -136,7 +136,7 @@ pub fn open_node(
         };
         let limits = settings.limits;
         let secrets = settings.access.secrets.clone();
-        let surroundings = Surroundings {
+        let environment = NodeEnvironment {
             limits,
             secrets,
             log,
@@ -148,7 +148,7 @@ pub fn open_node(
             node_settings,
             restored,
             snapshot_file.as_deref(),
-            surroundings,
+            environment,
             clock_ns(),
         )
     });

@@ -12,8 +12,8 @@ use ticketing_node::SECOND;
 
 use crate::driver::os::{system, threads};
 use crate::settings::access::{Access, Contents};
-use crate::settings::doors::Privilege;
 use crate::settings::error::Checked;
+use crate::settings::privileges::Privilege;
 use crate::settings::tls::certificate::Role;
 use crate::settings::tls::{Pems, Tls, TlsFiles};
 

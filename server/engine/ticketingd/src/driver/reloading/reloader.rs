@@ -9,7 +9,7 @@ use crate::driver::core::Core;
 use crate::driver::http::admin::Admin;
 use crate::driver::http::web::Web;
 use crate::driver::os::system;
-use crate::settings::doors::Privilege;
+use crate::settings::privileges::Privilege;
 use crate::settings::secrets;
 
 pub struct Reloader<'a, C> {

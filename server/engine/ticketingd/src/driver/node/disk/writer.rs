@@ -114,7 +114,7 @@ impl Shared {
 
     /// Handle a failure to create a file. After a shortage, sleep and return None, so that the
     /// store tries again. Otherwise, return the error with which it must give up.
-    fn outwait(&self, error: io::Error) -> Option<io::Error> {
+    fn wait_to_retry(&self, error: io::Error) -> Option<io::Error> {
         if !is_temporary(&error) {
             return Some(error);
         }
@@ -156,8 +156,8 @@ impl Writer {
         });
         let waiting = shared.clone();
         let segment_space = space.clone();
-        store.outwait = Box::new(move |error| waiting.outwait(error));
-        store.room = Arc::new(move || segment_space.for_segment());
+        store.wait_to_retry = Box::new(move |error| waiting.wait_to_retry(error));
+        store.spare_bytes_max = Arc::new(move || segment_space.for_segment());
         let wake = jobs.clone();
         let segments = Worker::start("segment")?;
         let stager = Worker::start("snapshot")?;
@@ -282,11 +282,11 @@ impl Thread {
                 }
                 Job::WriteStopFile(file) => self
                     .store
-                    .patiently(|| write_stop_file(&*self.shared.directory, file))?,
+                    .with_retries(|| write_stop_file(&*self.shared.directory, file))?,
                 Job::Mark(mark, base_index) => {
                     let snapshot = mark.snapshot.clone();
                     let size = mark.file_bytes as usize;
-                    self.store.patiently(|| self.write_succession())?;
+                    self.store.with_retries(|| self.write_succession())?;
                     self.unwritten = None;
                     self.store.mark_snapshot(mark)?;
                     self.store.drop_below(base_index)?;

@@ -458,11 +458,11 @@ impl Peers {
                 Ok(Some(Received::Answered(asked_ns))) => {
                     let peer_card = pair.card.clone();
                     let address = pair.address().to_owned();
-                    let lately_ns = self
+                    let recent_ns = self
                         .pairs
                         .values()
-                        .filter_map(|pair| pair.round_trip.lately_ns());
-                    node.measured(of_majority(lately_ns.collect(), self.slots()));
+                        .filter_map(|pair| pair.round_trip.recent_ns());
+                    node.measured(of_majority(recent_ns.collect(), self.slots()));
                     self.answered(node, &peer_card, &address, asked_ns, now);
                 }
             }

@@ -16,7 +16,7 @@ from ticketing_server.raft.messages import Entry
 
 # Thresholds of the log's disk usage, in eighths of its limit.
 SNAPSHOT_DUE = 4
-LATE = 5
+SNAPSHOT_LATE = 5
 THROTTLED = 6
 NEARLY_FULL = 7
 FULL = 8
@@ -30,7 +30,7 @@ _GROUP_BYTES = formats.SECTOR_BYTES + 128
 """The most that the log adds to the entries of one write, for its header and padding."""
 
 
-class LogRoom:
+class LogUsage:
     """Counts the disk space of a node's log."""
 
     def __init__(self, policy: SnapshotPolicy, file_bytes: int, stored_index: int) -> None:
@@ -50,12 +50,12 @@ class LogRoom:
         return max(self._policy.log_bytes, 2 * self._policy.files * file_bytes)
 
     @property
-    def left(self) -> int:
+    def free_bytes(self) -> int:
         """How many more bytes the log may take."""
         return max(0, self._limit - (self.position - self._covered))
 
     @property
-    def eighths(self) -> int:
+    def used_eighths(self) -> int:
         """The disk usage in eighths of the limit, rounded down."""
         return FULL * (self.position - self._covered) // self._limit
 
@@ -80,9 +80,9 @@ class LogRoom:
     def saved(self, entries: Sequence[Entry], now_ns: int) -> None:
         """Note a write. If the log is throttled, delay the next one in proportion to its size."""
         self._group_ends.append(entries[-1].index)
-        if self.eighths >= THROTTLED:
+        if self.used_eighths >= THROTTLED:
             size = _GROUP_BYTES + sum(entry.size + _RECORD_BYTES for entry in entries)
-            free_bytes = max(self.left, self._limit // _MIN_FREE_DIVISOR)
+            free_bytes = max(self.free_bytes, self._limit // _MIN_FREE_DIVISOR)
             self.throttled_until_ns = (
                 max(self.throttled_until_ns, now_ns) + size * _THROTTLE_HORIZON_NS // free_bytes
             )

@@ -44,47 +44,49 @@ impl Delivery {
 
 /// Delays the campaigns of a node that couldn't serve as the leader. The node can't abstain for
 /// good, because it may be the only one with all committed entries.
-pub struct Setbacks {
+pub struct CampaignBackoff {
     /// When this node last stepped down because it couldn't serve, and why.
     pub last: Option<(u64, Cause)>,
     timing: Timing,
     /// The back-off that was set then.
-    stay_out_ns: u64,
+    backoff_ns: u64,
 }
 
-impl Setbacks {
+impl CampaignBackoff {
     pub fn new(timing: Timing) -> Self {
-        Setbacks {
+        CampaignBackoff {
             last: None,
             timing,
-            stay_out_ns: 0,
+            backoff_ns: 0,
         }
     }
 
     /// Record that this node steps down, which starts or doubles the back-off.
     pub fn add(&mut self, cause: Cause, now_ns: u64) {
-        let doubled_ns = (2 * self.stay_out_ns(now_ns)).min(self.timing.stay_out_max_ns);
-        self.stay_out_ns = self.timing.stay_out_ns.max(doubled_ns);
+        let doubled_ns = (2 * self.backoff_ns(now_ns)).min(self.timing.backoff_max_ns);
+        self.backoff_ns = self.timing.backoff_ns.max(doubled_ns);
         self.last = Some((now_ns, cause));
     }
 
     /// Return how long the cluster must lack a leader before this node campaigns, or 0 if there is
     /// no back-off.
-    pub fn stay_out_ns(&self, now_ns: u64) -> u64 {
+    pub fn backoff_ns(&self, now_ns: u64) -> u64 {
         match self.last {
-            Some((last_ns, _)) if now_ns - last_ns < self.timing.setback_ns => self.stay_out_ns,
+            Some((last_ns, _)) if now_ns - last_ns < self.timing.backoff_reset_ns => {
+                self.backoff_ns
+            }
             _ => 0,
         }
     }
 
     /// Return whether to leave the election to others. `heard_ns` is when a leader was last heard.
     pub fn is_backing_off(&self, heard_ns: Option<u64>, now_ns: u64) -> bool {
-        now_ns - heard_ns.unwrap_or(0).max(self.last_ns()) < self.stay_out_ns(now_ns)
+        now_ns - heard_ns.unwrap_or(0).max(self.last_ns()) < self.backoff_ns(now_ns)
     }
 
     /// Return whether this node has recently stepped down, and has heard no other leader since.
     pub fn had_no_successor(&self, heard_ns: Option<u64>, now_ns: u64) -> bool {
-        self.stay_out_ns(now_ns) != 0 && heard_ns.unwrap_or(0) <= self.last_ns()
+        self.backoff_ns(now_ns) != 0 && heard_ns.unwrap_or(0) <= self.last_ns()
     }
 
     fn last_ns(&self) -> u64 {

@@ -20,12 +20,12 @@ struct File {
 /// An overlay on a directory that is only read. The default has nothing below it, and is an empty
 /// directory in memory.
 #[derive(Default)]
-pub struct UntouchedDirectory {
+pub struct OverlayDirectory {
     below: Option<Arc<dyn Directory>>,
     files: Mutex<BTreeMap<String, File>>,
 }
 
-impl UntouchedDirectory {
+impl OverlayDirectory {
     pub fn new(below: Arc<dyn Directory>) -> io::Result<Self> {
         let mut files = BTreeMap::new();
         for name in below.list()? {
@@ -39,7 +39,7 @@ impl UntouchedDirectory {
                 },
             );
         }
-        Ok(UntouchedDirectory {
+        Ok(OverlayDirectory {
             below: Some(below),
             files: Mutex::new(files),
         })
@@ -50,7 +50,7 @@ impl UntouchedDirectory {
     }
 }
 
-impl Directory for UntouchedDirectory {
+impl Directory for OverlayDirectory {
     fn label(&self) -> &str {
         self.below.as_ref().map_or("memory", |below| below.label())
     }

@@ -16,7 +16,7 @@ use crate::SECOND;
 /// A snapshot begins, at the latest.
 pub const SNAPSHOT_DUE: u64 = 4;
 /// The node accepts a longer pause to copy the table from memory, instead of waiting for a replay.
-pub const LATE: u64 = 5;
+pub const SNAPSHOT_LATE: u64 = 5;
 /// Proposals and acknowledgements are delayed.
 pub const THROTTLED: u64 = 6;
 /// The node logs a warning.
@@ -33,7 +33,7 @@ const RECORD_BYTES: u64 = 64;
 const GROUP_BYTES: u64 = SECTOR_BYTES as u64 + 128;
 
 /// An estimate of the log's disk usage, which is `position - covered`. All sizes are in bytes.
-pub struct LogRoom {
+pub struct LogUsage {
     /// The disk space of all entries that this process has applied. It never falls.
     pub position: u64,
     /// Before this time, a leader proposes no requests, and a follower acknowledges no entries.
@@ -54,12 +54,12 @@ fn limit_for(policy: &SnapshotPolicy, file_bytes: usize) -> u64 {
     (policy.log_bytes as u64).max(2 * policy.files as u64 * file_bytes as u64)
 }
 
-impl LogRoom {
+impl LogUsage {
     /// `file_bytes` is the size of the stored snapshot, or 0 if there is none. `stored_index` ends
     /// the log.
     pub fn new(policy: SnapshotPolicy, file_bytes: usize, stored_index: u64) -> Self {
         let limit = limit_for(&policy, file_bytes);
-        LogRoom {
+        LogUsage {
             position: 0,
             throttled_until_ns: 0,
             policy,
@@ -71,12 +71,12 @@ impl LogRoom {
     }
 
     /// How many more bytes the log may take.
-    pub fn left(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         self.limit.saturating_sub(self.position - self.covered)
     }
 
     /// The disk usage in eighths of the limit, rounded down. It can exceed `FULL`.
-    pub fn eighths(&self) -> u64 {
+    pub fn used_eighths(&self) -> u64 {
         FULL * (self.position - self.covered) / self.limit
     }
 
@@ -110,13 +110,13 @@ impl LogRoom {
     pub fn saved(&mut self, entries: &[Entry], now: u64) {
         self.group_ends
             .extend(entries.last().map(|entry| entry.index));
-        if self.eighths() >= THROTTLED {
+        if self.used_eighths() >= THROTTLED {
             let size = GROUP_BYTES
                 + entries
                     .iter()
                     .map(|entry| entry.size() as u64 + RECORD_BYTES)
                     .sum::<u64>();
-            let free_bytes = self.left().max(self.limit / MIN_FREE_DIVISOR);
+            let free_bytes = self.free_bytes().max(self.limit / MIN_FREE_DIVISOR);
             self.throttled_until_ns = self.throttled_until_ns.max(now)
                 + size.saturating_mul(THROTTLE_HORIZON_NS) / free_bytes;
         }

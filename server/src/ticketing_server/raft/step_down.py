@@ -35,7 +35,7 @@ class Delivery:
         self.missing_ns = 0 if self._missing_from_ns is None else now_ns - self._missing_from_ns
 
 
-class Setbacks:
+class CampaignBackoff:
     """Delays the campaigns of a node that couldn't serve as the leader, so that another wins."""
 
     def __init__(self, timing: Timing) -> None:
@@ -45,29 +45,29 @@ class Setbacks:
         self.cause = ""
         """Why it did: `UNDELIVERED` or `LATE`."""
         self._timing = timing
-        self._stay_out_ns = 0
+        self._backoff_ns = 0
 
     def add(self, cause: str, now_ns: int) -> None:
         """Record that this node steps down. Its campaign back-off doubles each time."""
         timing = self._timing
-        doubled_ns = min(2 * self.stay_out_ns(now_ns), timing.stay_out_max_ns)
-        self._stay_out_ns = max(timing.stay_out_ns, doubled_ns)
+        doubled_ns = min(2 * self.backoff_ns(now_ns), timing.backoff_max_ns)
+        self._backoff_ns = max(timing.backoff_ns, doubled_ns)
         self.last_ns = now_ns
         self.cause = cause
 
-    def stay_out_ns(self, now_ns: int) -> int:
+    def backoff_ns(self, now_ns: int) -> int:
         """Return how long the cluster must lack a leader before this node campaigns.
 
         The node can't abstain for good, because it may be the only one with all entries.
         """
-        if self.last_ns is None or now_ns - self.last_ns >= self._timing.setback_ns:
+        if self.last_ns is None or now_ns - self.last_ns >= self._timing.backoff_reset_ns:
             return 0
-        return self._stay_out_ns
+        return self._backoff_ns
 
     def is_backing_off(self, heard_ns: int | None, now_ns: int) -> bool:
         """Return whether to leave the election to others. `heard_ns` is the last leader's sign."""
-        return now_ns - max(heard_ns or 0, self.last_ns or 0) < self.stay_out_ns(now_ns)
+        return now_ns - max(heard_ns or 0, self.last_ns or 0) < self.backoff_ns(now_ns)
 
     def had_no_successor(self, heard_ns: int | None, now_ns: int) -> bool:
         """Return whether this node has recently stepped down, and no other node took over."""
-        return bool(self.stay_out_ns(now_ns)) and (heard_ns or 0) <= (self.last_ns or 0)
+        return bool(self.backoff_ns(now_ns)) and (heard_ns or 0) <= (self.last_ns or 0)

@@ -10,7 +10,7 @@ import builtins
 from ticketing_server.storage.directory import Directory
 
 
-class UntouchedDirectory:
+class OverlayDirectory:
     """Implements `directory.Directory`, but keeps all changes in memory."""
 
     def __init__(self, below: Directory) -> None:

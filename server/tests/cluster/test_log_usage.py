@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from ticketing_server.cluster.log_room import FULL, LATE
+from ticketing_server.cluster.log_usage import FULL, SNAPSHOT_LATE
 from ticketing_server.cluster.values import SnapshotPolicy
 
 from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
@@ -68,7 +68,7 @@ def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
     begun, term = stall_replays(monkeypatch, *hosts), leader.node.raft.term
     flooder, quiet = Holder(network, leader, 1), Holder(network, leader, 2)
     for host in hosts:
-        host.node.log_room.position += POLICY.log_bytes * 15 // 16
+        host.node.log_usage.position += POLICY.log_bytes * 15 // 16
     for _ in range(5):
         quiet.renew()
         for _ in range(300):
@@ -76,7 +76,7 @@ def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
             network.run(10 * MS)
         quiet.check()
         assert quiet.answered == quiet.sent
-        assert all(host.node.log_room.eighths < FULL for host in hosts)
+        assert all(host.node.log_usage.used_eighths < FULL for host in hosts)
     assert "log_limit" in hosts[0].events
     for host, index in begun[:]:
         host.snapshot_made(index)
@@ -92,7 +92,7 @@ def test_a_table_that_is_quick_to_copy_does_not_wait_for_the_replay(
     begun = stall_replays(monkeypatch, host)
     holders = [Holder(network, host, client) for client in (1, 2, 3)]
     while host.disk.snapshot is None:
-        assert host.node.log_room.eighths <= LATE
+        assert host.node.log_usage.used_eighths <= SNAPSHOT_LATE
         holders[0].renew()
         network.run(10 * MS)
     ((_, index),) = begun

@@ -1,4 +1,4 @@
-"""Tests that writes to an `UntouchedDirectory` leave the real files unchanged.
+"""Tests that writes to an `OverlayDirectory` leave the real files unchanged.
 
 It must still be possible to read the written data back.
 """
@@ -8,15 +8,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from ticketing_server.driver.disk.overlay_directory import OverlayDirectory
 from ticketing_server.driver.disk.real_directory import RealDirectory
-from ticketing_server.driver.disk.untouched_directory import UntouchedDirectory
 from ticketing_server.storage.directory import put
 
 
 def test_changes_are_seen_and_not_made(tmp_path: Path) -> None:
     (tmp_path / "kept").write_bytes(b"0123")
     (tmp_path / "gone").write_bytes(b"x")
-    directory = UntouchedDirectory(RealDirectory(tmp_path, only_check=True))
+    directory = OverlayDirectory(RealDirectory(tmp_path, only_check=True))
     assert directory.label == str(tmp_path)
     directory.write_at("kept", 2, b"ab")
     directory.write_at("kept", 6, b"c")
@@ -32,4 +32,4 @@ def test_changes_are_seen_and_not_made(tmp_path: Path) -> None:
         directory.read("gone")
     found = {path.name: path.read_bytes() for path in tmp_path.iterdir()}
     assert found == {"kept": b"0123", "gone": b"x"}
-    assert UntouchedDirectory(RealDirectory(tmp_path, is_reader=True)).size("kept") == 4
+    assert OverlayDirectory(RealDirectory(tmp_path, is_reader=True)).size("kept") == 4

@@ -8,7 +8,7 @@ use std::mem::take;
 
 use crate::constants_gen::LEASE_MS_MAX;
 use crate::counts::{Answer, End, Op};
-use crate::keys::{KeyCell, Names};
+use crate::keys::{KeyCell, KeyRefs};
 use crate::slab::NONE;
 use crate::table::{Table, Ticket, MS};
 use crate::wire::{self, Command};
@@ -46,7 +46,7 @@ impl Table {
             .held_keys()
             .saturating_sub(self.held_keys as u64)
             .min(u64::MAX - self.last_token);
-        let grants_max = if self.grace_until.is_none() {
+        let grants_max = if self.pause_end.is_none() {
             grants_max
         } else {
             0
@@ -72,7 +72,7 @@ impl Table {
                             client,
                             deadline_ns,
                             began_ns: now,
-                            keys: Names::One(cell),
+                            keys: KeyRefs::One(cell),
                         };
                         let number = tickets.add(ticket);
                         leases.add(deadline_ns, token, number);
@@ -87,7 +87,7 @@ impl Table {
                             let ticket = &tickets[cell.ticket];
                             ticket.token == command.operand
                                 && ticket.client == client
-                                && matches!(ticket.keys, Names::One(_))
+                                && matches!(ticket.keys, KeyRefs::One(_))
                         }
                     };
                     let cell = keys.remove_if(key, command.operand, is_uncontended)?;
