@@ -131,7 +131,7 @@ class DiskWriter:
             held = self.store.snapshot
             if held is None or snapshot.index >= held.index:
                 self.store.put_snapshot(snapshot, file)
-                self.store.drop_below(base_index)
+                self.store.drop_through(base_index)
         elif write.write_file is not None:
             write.write_file()
         else:

@@ -203,7 +203,7 @@ class TwinStore(Store):
     stage_snapshot = _repeated("stage_snapshot")
     mark_snapshot = _repeated("mark_snapshot")
     read_snapshot = _repeated("read_snapshot")
-    drop_below = _repeated("drop_below")
+    drop_through = _repeated("drop_through")
     note_cluster = _repeated("note_cluster")
     prepare = _repeated("prepare")
 

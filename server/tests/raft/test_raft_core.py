@@ -123,7 +123,7 @@ def test_a_second_leader_of_one_term_is_an_error() -> None:
 def test_what_is_committed_is_never_written_over() -> None:
     node = leading()
     with pytest.raises(AssertionError, match="entry 2 has a conflict"):
-        node.replace_from(2)
+        node.truncate_from(2)
 
 
 def test_who_is_nobodys_peer_and_who_asks_another_is_not_heard() -> None:

@@ -146,7 +146,7 @@ class Life:
         self.possible = [self.held, self.held.step((new, file, False))]
         store.put_snapshot(new, file)
         self._done()
-        store.drop_below(max(0, entry.index - self.random.choice((0, 3))))
+        store.drop_through(max(0, entry.index - self.random.choice((0, 3))))
 
     def _done(self) -> None:
         self.held = self.possible[-1]

@@ -196,7 +196,7 @@ def test_segment_that_came_back_after_its_removal_is_not_read() -> None:
     old = directory.read(segment_name(first))
     snapshot = Snapshot(35, 1, 35, CLUSTER)
     store.put_snapshot(snapshot, b"file")
-    store.drop_below(35)
+    store.drop_through(35)
     assert second not in segments_of(directory)
     directory.create(segment_name(first), len(old))
     directory.write_at(segment_name(first), 0, old)

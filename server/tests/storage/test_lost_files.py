@@ -125,7 +125,7 @@ def test_only_segment_left_missing_or_emptied_is_refused() -> None:
     while len(segments_of(whole)) > 1:
         store.write([batch(60, 20_000)])
         store.put_snapshot(Snapshot(60, 1, 60, CLUSTER), b"the next table")
-        store.drop_below(60)
+        store.drop_through(60)
     (segment,) = segments_of(whole)
     for left in (None, 0, 100):
         directory = whole.copy()
@@ -154,7 +154,7 @@ def test_older_segments_may_be_missing_where_a_snapshot_stands_for_them() -> Non
     newest = segments_of(directory)[-1]
     while segments_of(directory)[-1] == newest:
         store.write([Save(99, HardState(2, 7), None, ())])
-    store.drop_below(59)
+    store.drop_through(59)
     assert len(segments_of(directory)) == 1
     assert begin(directory).restored.snapshot == Snapshot(59, 1, 59, CLUSTER)
 

@@ -82,7 +82,7 @@ def test_an_entry_that_is_damaged_or_deleted_is_not_read() -> None:
     with pytest.raises(RuntimeError, match=f"/data/{name} is damaged at byte"):
         rust.read_entries(2, 29)
     rust.put_snapshot(Snapshot(29, 1, 29, CLUSTER), b"the table")
-    rust.drop_below(29)
+    rust.drop_through(29)
     with pytest.raises(RuntimeError, match="entry 2 is no longer in the log"):
         rust.read_entries(2, 29)
     assert rust.read_entries(29, 29) == (entries[-1],)

@@ -54,7 +54,7 @@ def test_snapshot_is_made_beside_an_open_store(tmp_path: Path, store: Store) -> 
     assert meta.index == 20
     assert meta.configuration == CLUSTER
     store.put_snapshot(meta, file)
-    store.drop_below(20)
+    store.drop_through(20)
     store.write([Save(2, None, None, ENTRIES[30:])])
     assert asyncio.run(make_snapshot(tmp_path, 39)) == snapshot_file.make(None, ENTRIES, 39)
 

@@ -78,7 +78,7 @@ def test_snapshot_stands_for_the_log_before_it(tmp_path: Path) -> None:
         store.put_snapshot(snapshot, b"table as of %d" % index)
         assert store.read_snapshot(index) == b"table as of %d" % index
     assert store.read_snapshot(50) is None
-    store.drop_below(80)
+    store.drop_through(80)
     assert len(directory.list()) < before
     directory, opened = reopen(tmp_path, directory)
     entries = tuple(batch(index, size=3000) for index in range(91, 101))
@@ -120,7 +120,7 @@ def test_mark_survives_the_removal_of_its_segment(tmp_path: Path) -> None:
     snapshot = Snapshot(19, 1, 190, CLUSTER)
     store.put_snapshot(snapshot, b"file")
     store.write([Save(2, None, None, (batch(20, size=100_000),))])
-    store.drop_below(19)
+    store.drop_through(19)
     assert "wal-000000000001" not in directory.list()
     directory, opened = reopen(tmp_path, directory)
     assert opened.restored == Restored(HardState(4, 7), snapshot, (batch(20, size=100_000),))
@@ -142,7 +142,7 @@ def test_what_an_installed_snapshot_made_void_is_removed_after_a_crash(tmp_path:
     store.write([Save(101, None, None, (batch(21, 3, size=60_000),))])
     directory, opened = reopen(tmp_path, directory)
     assert opened.restored.entries == (batch(21, 3, size=60_000),)
-    opened.store.drop_below(20)
+    opened.store.drop_through(20)
     assert len([name for name in directory.list() if name.startswith("wal-")]) <= 2
     directory.close()
 

@@ -27,10 +27,10 @@
 //! - All times come from one clock, which keeps running while the machine is suspended. `now` is
 //!   the time of the call, not the time at which the data arrived. Otherwise, a replaced leader
 //!   could answer clients.
-//! - The rates of the nodes' clocks differ by less than 6.7 %, as [`raft`] explains.
+//! - The rates of the nodes' clocks differ by less than 6.6 %, as [`raft`] explains.
 //! - Only authenticated peers of the same cluster reach `step`.
-//! - Saves are written whole and in the order of their numbers. A save's snapshot goes first, and
-//!   its term and vote are in the same write as its entries.
+//! - Saves are written in the order of their numbers. A save's snapshot file goes first. Its term
+//!   and vote precede its entries, because a crash may leave only the start of a save.
 //! - `synced(number)` promises that all saves up to that number would survive a power failure.
 //! - The messages in `NodeEffects::now` go out before the save, so that all disks work in parallel.
 //!   Those in `after_sync` are promises, such as votes and acknowledgements, so they wait until

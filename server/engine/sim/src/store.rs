@@ -141,8 +141,8 @@ impl PyStore {
             })
     }
 
-    fn drop_below(&mut self, index: u64) -> PyResult<()> {
-        self.run(|store| store.drop_below(index))
+    fn drop_through(&mut self, index: u64) -> PyResult<()> {
+        self.run(|store| store.drop_through(index))
     }
 
     fn note_cluster(&mut self, cluster_id: Vec<u8>) -> PyResult<()> {

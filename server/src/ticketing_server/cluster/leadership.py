@@ -73,8 +73,8 @@ class Leadership:
         # This method is on the hot path, so its result is cached until one of these values changes.
         key = (leader, self._members.hellos.get(leader), raft.history.changed_at)
         if key != self._cache_key:
-            self._cache_key = key
             self._cached = self._describe(leader)
+            self._cache_key = key
         return self._cached
 
     def _describe(self, leader: int) -> LeaderInfo:

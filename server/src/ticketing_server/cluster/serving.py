@@ -89,13 +89,13 @@ class Serving(BaseDispatcher):
         replica: Replica,
     ) -> None:
         """Start without clients. Call `update_leader` before the first one connects."""
-        self._is_alone = settings.is_durable_alone
-        place = STANDALONE if self._is_alone else ModeAndSlot(c.MODE_CLUSTER, settings.slot)
+        self._is_standalone = settings.is_durable_alone
+        place = STANDALONE if self._is_standalone else ModeAndSlot(c.MODE_CLUSTER, settings.slot)
         super().__init__(sessions, place)
         self._leadership = leadership
         self.totals = Totals(replica.table)
         self.install(replica)
-        self.leader_info = ALONE if self._is_alone else NOBODY
+        self.leader_info = ALONE if self._is_standalone else NOBODY
         self._advertised_id = b""
         self._last_logged_leader = (NOBODY.slot, 0)
         """The slot and term of the last leader that this node reported in its event log."""
@@ -159,7 +159,7 @@ class Serving(BaseDispatcher):
 
     @property
     def _refuses_all(self) -> bool:
-        return self._is_disk_full and self._is_alone
+        return self._is_disk_full and self._is_standalone
 
     def prepare_turn(self, now_ns: int) -> None:
         """Handle the connections' timers, and any change of leader."""
@@ -309,7 +309,7 @@ class Serving(BaseDispatcher):
         return 0 if outstanding >= OUTSTANDING_MAX else LOG_PART_BYTES
 
     def _refuse_requests(self, connection: Connection, commands: list[Command]) -> None:
-        text = f"{self.full_cause}; nothing was done" if self._is_alone else _NOT_LEADING
+        text = f"{self.full_cause}; nothing was done" if self._is_standalone else _NOT_LEADING
         self.errors[c.ERROR_NOT_SERVING] += len(commands)
         connection.out += [
             wire.error(c.ERROR_NOT_SERVING, text, request_id) for _, request_id, _, _ in commands
@@ -329,7 +329,7 @@ class Serving(BaseDispatcher):
 
     def _ignores_prefixes(self) -> bool:
         version: int | None = self.term_version
-        if not (self.leading_term or self._is_alone):
+        if not (self.leading_term or self._is_standalone):
             follows = self.leader_info.role == c.ROLE_FOLLOWER
             version = self._leadership.leaders_version(self._replica) if follows else None
         return version is not None and version < SHARING_VERSION
@@ -339,7 +339,7 @@ class Serving(BaseDispatcher):
 
     def _connected(self, connection: Connection, link: Link) -> None:
         connection.reported_leader = self.leader_info.slot
-        if connection.peer.protocol == _VERSION_3 and not self._is_alone:
+        if connection.peer.protocol == _VERSION_3 and not self._is_standalone:
             serves = bool(self.leading_term)
         else:
             serves = self.leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
@@ -383,7 +383,7 @@ class Serving(BaseDispatcher):
     def update_leader(self, now_ns: int) -> None:
         """Notify clients if the leader has changed, and stop serving after stepping down."""
         leadership = self._leadership
-        leader_info = ALONE if self._is_alone else leadership.leader_at(now_ns)
+        leader_info = ALONE if self._is_standalone else leadership.leader_at(now_ns)
         changed = leader_info != self.leader_info
         if changed or (not self._advertised_id and leadership.cluster_id):
             self._advertise(leader_info)
@@ -408,7 +408,7 @@ class Serving(BaseDispatcher):
     def _advertise(self, leader_info: LeaderInfo) -> None:
         """Set the leader and cluster information advertised to new clients."""
         cluster_id = self._advertised_id = self._leadership.cluster_id
-        digest = b"" if self._is_alone else fingerprint(cluster_id)
+        digest = b"" if self._is_standalone else fingerprint(cluster_id)
         if cluster_id and digest != self._authority.fingerprint:
             self._event("in_cluster", fingerprint=digest.hex())
         self.redirects.forget_visits()
@@ -439,7 +439,7 @@ class Serving(BaseDispatcher):
         """
         self.leading_term = term
         self.term_version = table_version
-        if self._is_alone:
+        if self._is_standalone:
             return
         for connection in self.connections.values():
             link = connection.link

@@ -47,7 +47,7 @@ forgets its promises when it stops, so it refuses votes for 800 ms after a start
 it has no log.
 
 Clocks needn't show the same time, but a follower's clock may run at most 14 % faster than the
-leader's (400/350), or 6.7 % with the longest extension (800/750).
+leader's (400/350), or 6.6 % with the longest extension (800/750).
 
 During a leadership transfer, followers vote immediately. The old leader therefore gives up the
 leader lease when it asks the target node to campaign.

@@ -387,11 +387,11 @@ class Raft(NodeState):
         # member yet, so it doesn't vote.
         if not self.is_voter and not self.log.last_index:
             return
-        is_recent = self.log.is_up_to_date(message.last_index, message.last_term)
+        is_up_to_date = self.log.is_up_to_date(message.last_index, message.last_term)
         if message.term < self.term or (not message.transfer and self._refuses_votes()):
             self.send(self._vote_reply(message, granted=False))
         elif message.pre:
-            granted = message.term > self.term and is_recent and not self.is_saving_vote
+            granted = message.term > self.term and is_up_to_date and not self.is_saving_vote
             if granted:
                 if isinstance(self._state, Candidate):
                     self._state.withdraw_for(message.sender)
@@ -400,7 +400,7 @@ class Raft(NodeState):
         else:
             if message.term > self.term:
                 self._follow(message.term, None)
-            granted = is_recent and self.vote in (None, message.sender) and self.leader is None
+            granted = is_up_to_date and self.vote in (None, message.sender) and self.leader is None
             if granted:
                 self.vote = message.sender
                 self._follow(self.term, None)

@@ -122,7 +122,7 @@ class Follower:
         conflict = log.first_conflict(message.entries)
         if conflict is not None:
             if conflict <= log.last_index:
-                node.replace_from(conflict)
+                node.truncate_from(conflict)
             node.append(message.entries[conflict - previous - 1 :])
         agreed = previous + len(message.entries)
         node.commit_to(min(message.commit, agreed))

@@ -15,20 +15,20 @@ def next_change(node: NodeState, peers: dict[int, Progress]) -> tuple[int, bytes
     learner in the same slot. The leader starts only if the learner has all committed entries and a
     majority of the remaining voters have responded recently.
     """
-    held = node.configuration
+    configuration = node.configuration
     heard = {node.node_id}
     heard.update(
         other for other, peer in peers.items() if peer.is_recently_active(node.now_ns, node.timing)
     )
     for learner, peer in peers.items():
-        if learner in held.voters or peer.slot is None or learner not in heard:
+        if learner in configuration.voters or peer.slot is None or learner not in heard:
             continue
         if peer.state != REPLICATE or peer.match < node.commit:
             continue
-        holder = held.holder(peer.slot)
+        holder = configuration.holder(peer.slot)
         if holder is None:
             return ADD, encode_member(peer.slot, learner)
-        others = held.voters - {holder}
+        others = configuration.voters - {holder}
         is_majority_heard = len(heard & others) > len(others) // 2
         if is_majority_heard and _is_gone(node, peers.get(holder)):
             return REMOVE, encode_member(peer.slot, holder)

@@ -218,7 +218,7 @@ class NodeState:
         if entry.kind in (FOUND, REMOVE, ADD):
             self.history.push(entry.index, changed(self.configuration, entry))
 
-    def replace_from(self, index: int) -> None:
+    def truncate_from(self, index: int) -> None:
         """Remove the entries from `index` onwards because they conflict with the leader's log."""
         if index <= self.commit:
             raise AssertionError(

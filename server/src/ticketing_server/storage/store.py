@@ -269,7 +269,7 @@ class Store:
             return None
         raise BadSnapshot(f"{self.directory.label}/{mark.name} {problem}")
 
-    def drop_below(self, index: int) -> None:
+    def drop_through(self, index: int) -> None:
         """Delete segments that are no longer needed.
 
         A segment is no longer needed if the snapshot covers all its entries and none of them comes
@@ -433,7 +433,7 @@ class Store:
                 highest[self._segment] = max(highest[self._segment], save.entries[-1].index)
         if mark is not None:
             self._replace_mark(mark)
-            self.drop_below(mark.snapshot.index)
+            self.drop_through(mark.snapshot.index)
         self._note_log(_cluster_id(mark and mark.snapshot, saves))
 
     def _replace_mark(self, mark: Mark) -> None:

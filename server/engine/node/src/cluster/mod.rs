@@ -25,7 +25,8 @@
 //! grant or timeout of a waiter. A leader applies no entry without the leader lease
 //! (`ClusterNode::may_apply`), which a sole voter always has. If the lease lapses, the replies
 //! wait. If the leader steps down, it closes the connections that it served. The outcome of their
-//! unanswered requests is then unknown, because the next leader may still commit them.
+//! unanswered requests is then unknown, because the next leader may still commit them. Clients
+//! resend them with the same ids, and the lock table recognises an acquire that it already has.
 //!
 //! **Only the leader lease:** a welcome or a leader frame in which a node names itself as the
 //! leader (`Leadership::leader_at`).

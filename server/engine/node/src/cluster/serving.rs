@@ -66,7 +66,7 @@ pub struct Serving {
     /// What to subtract from the table's counters, or None while the node replays the past.
     baseline: Option<Totals>,
     /// Whether this is a standalone durable server. It is false for the sole voter of a cluster.
-    is_alone: bool,
+    is_standalone: bool,
     /// Whether the log can't grow, because of the disk or of its own limit.
     is_disk_full: bool,
     /// Whether `check_held_keys` last found more held keys than their limit allows.
@@ -112,7 +112,7 @@ impl Serving {
 
     /// Whether this is a standalone server that can't log. It has no other node to send clients to.
     fn refuses_all(&self) -> bool {
-        self.is_disk_full && self.is_alone
+        self.is_disk_full && self.is_standalone
     }
 
     /// Make a connection served, and queue the command that introduces it to every node's table.
@@ -287,7 +287,7 @@ impl Mode for Serving {
     }
 
     fn ignores_prefixes(&self) -> bool {
-        let version = if self.leading_term > 0 || self.is_alone {
+        let version = if self.leading_term > 0 || self.is_standalone {
             Some(self.term_version)
         } else {
             self.leaders_version
@@ -329,7 +329,7 @@ impl<S> Dispatcher<S, Serving> {
             term_version: settings.table_version,
             is_transferring: false,
             answered: Vec::new(),
-            is_alone: settings.is_durable_alone,
+            is_standalone: settings.is_durable_alone,
             is_disk_full: false,
             has_too_many_keys: false,
             leader_slot: UNKNOWN_SLOT,
@@ -413,7 +413,7 @@ impl<S> Dispatcher<S, Serving> {
     }
 
     fn refuse_requests(&mut self, handle: u32, run: &TurnRun) {
-        let text = if self.mode.is_alone {
+        let text = if self.mode.is_standalone {
             format!("{}; nothing was done", self.mode.full_cause)
         } else {
             NOT_LEADING.into()
@@ -583,7 +583,7 @@ impl<S> Dispatcher<S, Serving> {
 
     /// Notify clients if the leader has changed, and stop serving if this node has stepped down.
     pub(super) fn update_leader(&mut self, leadership: &Leadership, now: u64) {
-        let leader = if self.mode.is_alone {
+        let leader = if self.mode.is_standalone {
             ALONE
         } else {
             leadership.leader_at(now)
@@ -636,7 +636,7 @@ impl<S> Dispatcher<S, Serving> {
     /// Set what new clients are told about the leader and the cluster.
     fn advertise(&mut self, leader: LeaderInfo, cluster_id: &[u8], now: u64) {
         let mut fingerprint = [0; FINGERPRINT_BYTES];
-        if !self.mode.is_alone && !cluster_id.is_empty() {
+        if !self.mode.is_standalone && !cluster_id.is_empty() {
             fingerprint.copy_from_slice(
                 digest(&SHA256, &[FINGERPRINT_CONTEXT, cluster_id].concat()).as_ref(),
             );

@@ -15,6 +15,8 @@
 //! | leader          | follower      | a quorum is silent, late or cut off, or its disk lags   |
 //! | leader          | follower      | a transfer times out after `TimeoutNow`                 |
 //! | any             | follower      | a newer term begins, its disk is full or it is reverted |
+//!
+//! A sole voter keeps leading with a full disk, because no other node could take over.
 
 use std::mem::{replace, take};
 use std::ops::Deref;
@@ -506,7 +508,7 @@ impl Raft {
         if !self.is_voter() && self.log.last_index() == 0 {
             return;
         }
-        let is_recent = self
+        let is_up_to_date = self
             .log
             .is_up_to_date(request.last_index, request.last_term);
         let reply = |granted| {
@@ -521,7 +523,7 @@ impl Raft {
         } else if request.pre {
             // The next term must not begin while this node's vote in the current one still waits
             // for the disk.
-            let granted = message.term > self.term && is_recent && !self.is_saving_vote();
+            let granted = message.term > self.term && is_up_to_date && !self.is_saving_vote();
             if granted {
                 if let State::Candidate(candidate) = &mut self.state {
                     candidate.withdraw_for(&mut self.node, message.sender);
@@ -535,7 +537,7 @@ impl Raft {
             if message.term > self.term {
                 self.follow(message.term, None);
             }
-            let granted = is_recent
+            let granted = is_up_to_date
                 && self.vote.is_none_or(|vote| vote == message.sender)
                 && self.leader.is_none();
             if granted {

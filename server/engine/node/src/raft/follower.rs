@@ -59,9 +59,10 @@ impl Follower {
                 .map(|&(_, node_id)| node_id)
                 .find(|&member| member != peer);
             // A promised timeout extension delays the campaign as a later heartbeat would.
-            let heard_ns = heard_ns.max(node.refuses_votes_until_ns - node.timing.vote_refusal_ns);
+            let refusal_start_ns = node.refuses_votes_until_ns - node.timing.vote_refusal_ns;
+            let timeout_start_ns = heard_ns.max(refusal_start_ns);
             node.timer
-                .leader_gone(heard_ns, first == Some(node.node_id));
+                .leader_gone(timeout_start_ns, first == Some(node.node_id));
         }
     }
 
@@ -119,7 +120,7 @@ impl Follower {
         }
         if let Some(conflict) = node.log.first_conflict(&message.entries) {
             if conflict <= node.log.last_index() {
-                node.replace_from(conflict);
+                node.truncate_from(conflict);
             }
             let already_held = (conflict - previous - 1) as usize;
             for entry in &message.entries[already_held..] {
@@ -147,6 +148,10 @@ impl Follower {
     }
 
     /// Tell the leader that the logs match up to `index`, once those entries are on disk.
+    ///
+    /// A newer leader may replace them before they are written, and the reply still goes out. That
+    /// can't commit them: the quorum that elected the newer leader lacks them, and rejects the old
+    /// term.
     fn answer(&mut self, node: &mut NodeState, leader: u64, round: u64, index: u64) {
         self.received = self.received.max(index);
         let reply = AppendReply {

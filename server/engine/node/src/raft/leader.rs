@@ -261,7 +261,11 @@ impl Leader {
         let Some(position) = self.position_of(peer) else {
             return;
         };
-        if (1..node.log.base_index()).contains(&self.peers[position].matched) {
+        let matched = self.peers[position].matched;
+        // A heartbeat can reveal only the loss of entries that this leader saw acknowledged.
+        let has_acknowledged = matched > 0;
+        let needs_snapshot = matched < node.log.base_index();
+        if has_acknowledged && needs_snapshot {
             self.peers[position].pause(self.rounds.last);
         }
     }
@@ -304,6 +308,10 @@ impl Leader {
     }
 
     /// Return whether the plain or the extended leader lease covers `now_ns`.
+    ///
+    /// The plain lease survives membership changes. Quorums that are one change apart overlap. A
+    /// second change waits until a new quorum has acknowledged the first, and each of those nodes
+    /// began to refuse votes anew when it received that entry.
     fn is_within_leader_lease(&self, node: &NodeState, now_ns: u64) -> bool {
         now_ns.saturating_sub(self.rounds.confirmed_sent_ns) < node.timing.leader_lease_ns
             || self.has_extended_leader_lease(node, now_ns)

@@ -38,7 +38,7 @@
 //! | -------------------------------------- | ---------- | ------------- |
 //! | the leader lease lasts                 | 350 ms     | 750 ms        |
 //! | a follower refuses votes for           | 400 ms     | 800 ms        |
-//! | so its clock may be faster by at most  | 14 %       | 6.7 %         |
+//! | so its clock may be faster by at most  | 14 %       | 6.6 %         |
 //!
 //! These promises aren't stored, so a node that starts with a log refuses votes for 800 ms. A node
 //! without a log states no extension, and refuses for 400 ms. In a leadership transfer, followers

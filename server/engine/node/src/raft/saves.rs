@@ -100,7 +100,7 @@ impl Saves {
             .filter_map(|save| save.range)
             .next_back();
         let mut stable_index = written.map_or(self.stable_index, |(_, last)| last);
-        // An entry that a pending save overwrites isn't safe on disk, even if its contents stay the
+        // An entry that a pending save supersedes isn't safe on disk, even if its contents stay the
         // same.
         for (first, _) in self.pending.iter().filter_map(|save| save.range) {
             stable_index = stable_index.min(first - 1);

@@ -271,7 +271,7 @@ impl NodeState {
 
     /// Drop the entries from `index` on, which conflict with the leader's, and undo their
     /// membership changes.
-    pub(super) fn replace_from(&mut self, index: u64) {
+    pub(super) fn truncate_from(&mut self, index: u64) {
         assert!(
             index > self.commit,
             "entry {index} has a conflict, but is committed (commit index {})",

@@ -46,14 +46,14 @@
 //! 4. After step 2: write the *closing marker* into the previous segment's last sector, and sync
 //!    it. It says that a later segment has data. After a crash, the group is whole, and the next
 //!    start writes the marker.
-//! 5. After step 1: delete the previous snapshot and the earlier segments, without a sync. A crash
+//! 5. After step 1: delete the previous snapshot and the earlier segments. Until a sync, a crash
 //!    may bring any of them back. The next start deletes that snapshot and the segments before a
 //!    gap in the numbers. It replays the others, whose entries the new mark then discards.
 //! 6. With the node's first entry or snapshot: record in `identity` that a log exists, replacing
 //!    the file as in step 1. After a crash, the next start does that.
 //!
 //! The node's own snapshots take the same steps in three calls: `stage_snapshot` writes the file,
-//! `mark_snapshot` logs the mark and deletes the previous file, and `drop_below` deletes segments
+//! `mark_snapshot` logs the mark and deletes the previous file, and `drop_through` deletes segments
 //! that the snapshot covers. Until the mark is synced, the previous snapshot and its log are whole.
 //!
 //! # Torn write or damage?

@@ -1,4 +1,4 @@
-//! Reads a log segment through a small window, because a whole one has up to 16 MiB.
+//! Reads a log segment through a small window, because a whole one takes many megabytes.
 
 use std::io;
 

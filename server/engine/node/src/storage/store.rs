@@ -280,7 +280,7 @@ impl Store {
     }
 
     /// Delete the segments whose entries are all in the snapshot, and none of them after `index`.
-    pub fn drop_below(&mut self, index: u64) -> io::Result<()> {
+    pub fn drop_through(&mut self, index: u64) -> io::Result<()> {
         let limit = index.min(self.reader.mark().map_or(0, |mark| mark.snapshot.index));
         while let Some((&segment, &highest)) = self.highest_index.first_key_value() {
             if segment == self.position.segment || highest > limit {
@@ -564,7 +564,7 @@ impl Store {
         if let Some(mark) = mark {
             let index = mark.snapshot.index;
             self.replace_mark(mark)?;
-            self.drop_below(index)?;
+            self.drop_through(index)?;
         }
         self.note_log(cluster)
     }

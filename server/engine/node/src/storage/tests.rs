@@ -63,7 +63,7 @@ fn a_restart_begins_at_the_marked_snapshot() {
     write_group(&mut store, None, &[3, 4, 5]);
     let mark = stage_snapshot(&*directory, snapshot_at(3), b"state at 3").unwrap();
     store.mark_snapshot(mark).unwrap();
-    store.drop_below(3).unwrap();
+    store.drop_through(3).unwrap();
     assert!(!directory.has(&segment_name(1)).unwrap());
     // The node crashes before it has marked its next snapshot.
     stage_snapshot(&*directory, snapshot_at(5), b"state at 5").unwrap();

@@ -102,13 +102,13 @@ class Writer:
         self,
         snapshot: Snapshot,
         file: bytes,
-        drop_below: int,
+        drop_through: int,
         done: Callable[[OSError | None], None] | None = None,
     ) -> None:
         """Store a locally created snapshot, and delete the log entries it supersedes.
 
         The file is written on another thread, so it doesn't block log writes. Only entries up to
-        `drop_below` are deleted. `done` is called with None once the snapshot is stored. If the
+        `drop_through` are deleted. `done` is called with None once the snapshot is stored. If the
         disk is full or no file can be opened, `done` is called with the error, and no entries are
         deleted.
         """
@@ -125,7 +125,7 @@ class Writer:
                     self._call_back(done, error)
                 return
             on_stored = None if done is None else partial(done, None)
-            self._jobs.put(_Call(lambda: self._mark(mark, drop_below), on_stored))
+            self._jobs.put(_Call(lambda: self._mark(mark, drop_through), on_stored))
 
         if self._start("snapshot", stage) is None:
             self._jobs.put(_Call(stage, None))
@@ -240,10 +240,10 @@ class Writer:
             write_replaced(self._store.directory, self._unwritten)
             self._unwritten = None
 
-    def _mark(self, mark: Mark, drop_below: int) -> None:
+    def _mark(self, mark: Mark, drop_through: int) -> None:
         self._store.with_retries(self._write_succession)
         self._store.mark_snapshot(mark)
-        self._store.drop_below(drop_below)
+        self._store.drop_through(drop_through)
 
     def _report_full(self, shortage: OSError | None) -> None:
         if (shortage is None) != (self.shortage is None):

@@ -289,7 +289,7 @@ impl Thread {
                     self.store.with_retries(|| self.write_succession())?;
                     self.unwritten = None;
                     self.store.mark_snapshot(mark)?;
-                    self.store.drop_below(base_index)?;
+                    self.store.drop_through(base_index)?;
                     (self.shared.tell)(Event::SnapshotWritten(snapshot, Ok(size)));
                 }
                 Job::CheckShortage => {}
