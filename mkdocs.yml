@@ -79,6 +79,7 @@ nav:
       - docs/install.md
       - docs/platforms.md
       - docs/how-it-works.md
+      - docs/guarantees.md
       - docs/comparison.md
       - docs/migrating.md
   - Use:

@@ -147,6 +147,7 @@ def full() -> Iterator[Part]:
     yield from (part for part in tests() if part.name not in ("tests/go", "tests/java"))
     yield from _sources()
     yield sim("sim/seeds", IN_TURN)
+    yield sim("sim/bad-clocks", "--bad-clocks --node=mixed --first=56 --seeds=16", needs="cargo")
     yield search("search/small")
 
 

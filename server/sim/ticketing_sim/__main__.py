@@ -58,6 +58,11 @@ def main(arguments: list[str]) -> int:
         "--lockstep", action="store_true", help="compare each Python Raft core with a Rust core"
     )
     parser.add_argument(
+        "--bad-clocks",
+        action="store_true",
+        help="let clocks run up to 10 %% apart, and check only what must hold even then",
+    )
+    parser.add_argument(
         "--in-turn",
         action="store_true",
         help="run the seeds in turn with --lockstep, --node native and --node mixed",
@@ -73,9 +78,11 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("--share", default="1/1", help="with --bugs: the K-th of N shares, K/N")
     parser.add_argument("--bug", help="with --bugs: only this bug")
     chosen = parser.parse_args(arguments)
-    variant = Variant(chosen.engine, chosen.node, chosen.lockstep)
+    variant = Variant(chosen.engine, chosen.node, chosen.lockstep, chosen.bad_clocks)
     if chosen.in_turn and (variant.options() or chosen.bugs or chosen.seed is not None):
-        parser.error("--in-turn works without --engine, --node, --lockstep, --bugs and --seed")
+        parser.error(
+            "--in-turn works without --engine, --node, --lockstep, --bad-clocks, --bugs and --seed"
+        )
     if chosen.bugs and variant not in _BUG_MODES:
         parser.error(
             f"--bugs works alone, with --lockstep or with --node native (got{variant.options()})"

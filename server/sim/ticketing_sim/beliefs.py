@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ticketing_sim.schedule import Broken
+from ticketing_sim.schedule import fail
 
 
 @dataclass(slots=True)
@@ -28,7 +28,9 @@ class Belief:
 class Beliefs:
     """Tracks which tickets each client believes it holds."""
 
-    def __init__(self) -> None:
+    def __init__(self, lease_failed: Callable[[str], None] = fail) -> None:
+        """All checks assume good clocks, and report a failure to `lease_failed`."""
+        self._lease_failed = lease_failed
         self._by_key: dict[bytes, list[Belief]] = {}
         self._newest: dict[bytes, int] = {}
         self._newest_exclusive: dict[bytes, int] = {}
@@ -42,7 +44,7 @@ class Beliefs:
     def begin(self, belief: Belief, *, is_adopted: bool) -> None:
         """Record that a program received a ticket.
 
-        Raises `Broken` if too many programs believe they hold one of the ticket's keys, or if a
+        The check fails if too many programs believe they hold one of the ticket's keys, or if a
         resource that checks tokens would reject this one.
         """
         self.begun += 1
@@ -55,24 +57,26 @@ class Beliefs:
                 if other.holds() and other.token not in self.forced
             ]
             if len(others) >= min(held.limit for held in (belief, *others)):
-                raise Broken(
+                self._lease_failed(
                     f"{belief.who} gets {key!r} with token {belief.token}, which {others[0].who} "
                     f"believes to hold with token {others[0].token}"
                 )
             # Shared tickets may reach their programs in any order.
             newest = (self._newest if belief.limit == 1 else self._newest_exclusive).get(key, 0)
             if belief.token < newest or (belief.token == newest and not is_adopted):
-                raise Broken(f"{belief.who} gets {key!r} with {belief.token} after {newest}")
+                self._lease_failed(f"{belief.who} gets {key!r} with {belief.token} after {newest}")
             self._newest[key] = max(self._newest.get(key, 0), belief.token)
             if belief.limit == 1:
                 self._newest_exclusive[key] = belief.token
             self._by_key[key] = [*others, belief]
 
     def expired(self, token: int) -> None:
-        """Raise `Broken` if a program still relies on a ticket whose lease the server has ended."""
+        """Check that no program still relies on a ticket whose lease the server has ended."""
         for belief in self.holders():
             if belief.token == token:
-                raise Broken(f"token {token} has expired, but {belief.who} still relies on it")
+                self._lease_failed(
+                    f"token {token} has expired, but {belief.who} still relies on it"
+                )
 
     def holders(self) -> list[Belief]:
         """Return a `Belief` for each ticket that a program still believes it holds."""

@@ -19,7 +19,7 @@ from ticketing_server.raft.state import LEADER
 from ticketing_sim.cluster_host import ClusterHost
 from ticketing_sim.ledger import History, Ledger
 from ticketing_sim.raft_checks import RaftChecks
-from ticketing_sim.schedule import MS, Broken, Clock
+from ticketing_sim.schedule import MS, Broken
 from ticketing_sim.table_view import DETACHED
 
 if TYPE_CHECKING:
@@ -82,7 +82,8 @@ class Cluster:
 
     def begin_history(self) -> None:
         """Expect a new cluster id. A node moves to the new history when it is wiped."""
-        self.history = History(Ledger(self.world.count, self.world.beliefs), RaftChecks())
+        ledger = Ledger(self.world.count, self.world.beliefs)
+        self.history = History(ledger, RaftChecks(self.world.lease_failed))
 
     @property
     def ledger(self) -> Ledger:
@@ -108,7 +109,7 @@ class Cluster:
 
     def _make_host(self, slot: int) -> ClusterHost:
         world = self.world
-        clock = Clock(world.schedule, world.stream(f"clock n{slot}"))
+        clock = world.new_clock(f"n{slot}")
         random = world.stream(f"n{slot}")
         return ClusterHost(self, slot, clock, random, self.draw_limits(), self.draw_grace_ms())
 

@@ -5,6 +5,7 @@ Most checks only look at the entries that were just saved or applied, so they ar
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ticketing_server.raft.messages import (
@@ -77,7 +78,9 @@ class Durable:
 class RaftChecks:
     """Checks the invariants of one cluster."""
 
-    def __init__(self) -> None:
+    def __init__(self, lease_failed: Callable[[str], None]) -> None:
+        """`lease_failed` is told if the leader lease fails, which assumes good clocks."""
+        self._lease_failed = lease_failed
         self.durable: dict[int, Durable] = {}
         """Each node's synced state, keyed by node id.
 
@@ -187,8 +190,8 @@ class RaftChecks:
             return
         # Once a newer leader has replied to a client, older leaders must not send any more replies.
         if core.term < self._answering:
-            raise Broken(f"{core.node_id:x} answers in {core.term} after {self._answering}")
-        self._answering = core.term
+            self._lease_failed(f"{core.node_id:x} answers in {core.term} after {self._answering}")
+        self._answering = max(self._answering, core.term)
         if is_first:
             voters = core.configuration.voters
             held = [node for node in voters if self.durable[node].has(entry)]

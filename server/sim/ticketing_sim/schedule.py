@@ -15,11 +15,18 @@ SECOND = 1_000_000_000
 RATE_PPM_MAX = 1_000
 """Clocks run up to 0.1 % fast or slow. The protocol allows a difference of 0.2 % between two clocks
 (REQ-TICKET-EXPIRY)."""
+BAD_RATE_PPM_MAX = 50_000
+"""With `--bad-clocks`, clocks run up to 5 % fast or slow, and so are up to 10 % apart."""
 _PPM = 1_000_000
 
 
 class Broken(AssertionError):
     """Raised if an invariant is violated."""
+
+
+def fail(reason: str) -> None:
+    """Raise `Broken`."""
+    raise Broken(reason)
 
 
 class Schedule:
@@ -76,11 +83,11 @@ class Clock:
     Both keep running while the machine's program is suspended.
     """
 
-    def __init__(self, schedule: Schedule, random: Random) -> None:
+    def __init__(self, schedule: Schedule, random: Random, ppm_max: int = RATE_PPM_MAX) -> None:
         self._schedule = schedule
         self._random = random
-        some = random.randint(-RATE_PPM_MAX, RATE_PPM_MAX)
-        self._ppm = random.choice((-RATE_PPM_MAX, RATE_PPM_MAX, some))
+        some = random.randint(-ppm_max, ppm_max)
+        self._ppm = random.choice((-ppm_max, ppm_max, some))
         self._base_ns = 0
         self._since_ns = 0
         self._wall_offset_ms = 0

@@ -19,7 +19,7 @@ from ticketing_sim.client import Call, SimClient
 from ticketing_sim.cluster import Cluster
 from ticketing_sim.cluster_host import ClusterHost
 from ticketing_sim.host import PORT
-from ticketing_sim.schedule import MS, SECOND, Broken, Clock
+from ticketing_sim.schedule import MS, SECOND, Broken
 
 if TYPE_CHECKING:
     from ticketing_sim.world import World
@@ -74,7 +74,7 @@ class Trials:
         """Make the following calls with a new client."""
         world = self.world
         endpoints = [Endpoint(host.name, PORT) for host in hosts]
-        clock = Clock(world.schedule, world.stream(f"clock {name}"))
+        clock = world.new_clock(name)
         self.client = SimClient(
             world, name, clock, world.stream(name), endpoints, c.CLIENT_REPLY_TIMEOUT_MS
         )

@@ -1,4 +1,4 @@
-"""Says which implementations a run uses, and draws one for each start of a server."""
+"""Says which implementations and clocks a run uses, and draws the code for each start."""
 
 from __future__ import annotations
 
@@ -12,11 +12,12 @@ NATIVE_SHARES = {"python": 0.0, "mixed": 0.5, "native": 1.0}
 
 
 class Variant(NamedTuple):
-    """The options `--engine`, `--node` and `--lockstep`."""
+    """The options `--engine`, `--node`, `--lockstep` and `--bad-clocks`."""
 
     engine: str = "python"
     node: str = "python"
     lockstep: bool = False
+    bad_clocks: bool = False
 
     @property
     def needs_rust_node(self) -> bool:
@@ -27,7 +28,7 @@ class Variant(NamedTuple):
         """Return the options that select this variant, each after a space."""
         words = "" if self.engine == "python" else f" --engine {self.engine}"
         words += "" if self.node == "python" else f" --node {self.node}"
-        return words + " --lockstep" * self.lockstep
+        return words + " --lockstep" * self.lockstep + " --bad-clocks" * self.bad_clocks
 
     def program(self, chance: float) -> Program:
         """Return the code for one start of a node. `chance` is a random number from 0 to 1."""

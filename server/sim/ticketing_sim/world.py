@@ -27,7 +27,15 @@ from ticketing_sim.jobs import Worker
 from ticketing_sim.links import Links
 from ticketing_sim.network import Network
 from ticketing_sim.program import Program
-from ticketing_sim.schedule import MS, SECOND, Broken, Clock, Schedule
+from ticketing_sim.schedule import (
+    BAD_RATE_PPM_MAX,
+    MS,
+    RATE_PPM_MAX,
+    SECOND,
+    Broken,
+    Clock,
+    Schedule,
+)
 from ticketing_sim.seeds import is_plain
 from ticketing_sim.standalone_host import StandaloneHost
 from ticketing_sim.streams import Switchboard
@@ -80,7 +88,7 @@ class World:
         """
         self.network = Network(self.schedule, self.stream("network"), self.count)
         self.switchboard = Switchboard(self.network)
-        self.beliefs = Beliefs()
+        self.beliefs = Beliefs(self.lease_failed)
         self.secret = b"the secret of this world"
         self.is_plain = is_plain(seed)
         self._teams = self.stream("teams")
@@ -107,6 +115,18 @@ class World:
         """Return a random number generator for one part of the run. Each part has its own
         generator, so that changes to one part don't affect the others."""
         return Random(f"{self.seed} {name}")
+
+    def new_clock(self, machine: str) -> Clock:
+        """Return a clock with a random rate."""
+        ppm_max = BAD_RATE_PPM_MAX if self._variant.bad_clocks else RATE_PPM_MAX
+        return Clock(self.schedule, self.stream(f"clock {machine}"), ppm_max)
+
+    def lease_failed(self, reason: str) -> None:
+        """Fail the run for a check that assumes good clocks. With bad clocks, only count it."""
+        if not self._variant.bad_clocks:
+            raise Broken(reason)
+        self.count("lease failed with bad clocks")
+        self.schedule.note(reason)
 
     def draw_table(self) -> type[Table]:
         """Randomly choose the lock table with which a server starts."""
@@ -140,7 +160,7 @@ class World:
             waiters_per_key=random.choice((3, 100)),
             unsent_bytes=random.choice((64, 1 << 20)),
         )
-        clock = Clock(self.schedule, self.stream("clock n0"))
+        clock = self.new_clock("n0")
         self.hosts.append(StandaloneHost(self, "n0", clock, self.stream("n0"), limits))
         return Faults(self)
 
@@ -150,7 +170,7 @@ class World:
         life = f"{name} {self._drawn[name]}"
         endpoints = [Endpoint(host.name, PORT) for host in self.hosts]
         self.random.shuffle(endpoints)
-        clock = Clock(self.schedule, self.stream(f"clock {life}"))
+        clock = self.new_clock(life)
         is_restricted = not self.is_plain and self._teams.random() < 0.2
         secret = self.secrets[is_restricted]
         client = SimClient(self, name, clock, self.stream(life), endpoints, secret=secret)
@@ -160,7 +180,7 @@ class World:
 
     def _old_client(self, number: int) -> ClientV3:
         name = f"v{number}"
-        clock = Clock(self.schedule, self.stream(f"clock {name}"))
+        clock = self.new_clock(name)
         return ClientV3(self, name, clock, self.stream(name))
 
     def living_clients(self) -> list[SimClient]:

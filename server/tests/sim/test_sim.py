@@ -38,6 +38,7 @@ from tests.patience import WAIT_S as PATIENCE_S
 
 SIM = Path(__file__).parents[2] / "sim"
 SIMULATED_S = 8.0
+BAD_CLOCKS = Variant(bad_clocks=True)
 
 
 def digest(seed: int, hash_seed: str) -> str:
@@ -67,6 +68,28 @@ def test_every_kind_of_world_holds(seed: int) -> None:
     assert not outcome.failure, f"{outcome.failure}\n{replay_command(seed, SIMULATED_S)}"
     assert outcome.commands
     assert outcome.counters["granted"]
+
+
+def test_bad_clocks_break_leases_but_neither_the_logs_nor_the_tokens() -> None:
+    outcome = play(2, SIMULATED_S, variant=BAD_CLOCKS)
+    assert not outcome.failure
+    assert outcome.counters["lease failed with bad clocks"]
+    assert replay_command(2, 60.0, BAD_CLOCKS).endswith(" --bad-clocks")
+
+
+def test_bad_clocks_excuse_no_falling_token() -> None:
+    world = World(58, SIMULATED_S, variant=BAD_CLOCKS)
+    world.table_checks().highest = 2**63
+    with pytest.raises(Broken, match=r"token \d+ is given after"):
+        world.run()
+
+
+def test_bad_clocks_excuse_no_differing_log() -> None:
+    other, world = (World(seed, SIMULATED_S, variant=BAD_CLOCKS) for seed in (2, 58))
+    other.schedule.run(2 * SECOND)
+    world.cluster.ledger.entries.update(other.cluster.ledger.entries)
+    with pytest.raises(Broken, match="state machine safety"):
+        world.run()
 
 
 def test_failing_seed_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
