@@ -36,7 +36,10 @@ REWORDED = {
         " are answered; unless you set this or --http-host, the console is off, and in memory mode"
         " so is /status",
     ),
-    "admin-listen": (" (gRPC)", " (the Connect protocol, not gRPC)"),
+    "admin-listen": (
+        " (gRPC in ticketing-server, Connect in ticketingd)",
+        " (the Connect protocol, not gRPC)",
+    ),
 }
 """The parts of descriptions that don't apply to ticketingd, and their replacements."""
 

@@ -247,8 +247,8 @@ SETTINGS: tuple[Setting, ...] = (
         "admin-listen",
         "off",
         "off, or addresses as host:port, [v6]:port or unix:/path",
-        "addresses for admin commands (gRPC); if other machines can reach one, it needs TLS,"
-        " and a secret or client certificates",
+        "addresses for admin commands (gRPC in ticketing-server, Connect in ticketingd); if other"
+        " machines can reach one, it needs TLS, and a secret or client certificates",
         parse_addresses,
         f"127.0.0.1:{DEFAULT_ADMIN_PORT}",
         several=True,
