@@ -84,7 +84,9 @@ class Pages:
 def _with_hero(text: str) -> str:
     """Mark the main page's introduction for the style sheet, and hide the side bars."""
     introduction, heading, rest = text.partition("\n## ")
-    words, image, picture = introduction.replace(") · [", ") [").rpartition("\n![")
-    hero = f"<div markdown>\n\n{words}\n</div>\n{image}{picture}"
+    words, _, example = introduction.partition("```python")
+    program, _, links = example.partition("```")
+    buttons = links.replace(") · [", ") [")
+    hero = f"<div markdown>\n\n{words}{buttons}\n</div>\n\n```python{program}```\n"
     head = "---\nhide: [navigation, toc]\n---"
     return f'{head}\n<div class="hero" markdown>\n{hero}\n</div>\n{heading}{rest}'
