@@ -72,5 +72,5 @@ def replay(segments: Iterable[Values]) -> Replay:
     for segment in segments:
         for group in segment["groups"]:
             for fields in group["records"]:
-                found.take(record(fields), segment["segment"])
+                found.apply(record(fields), segment["segment"])
     return found
