@@ -23,7 +23,7 @@ CALLED_BY: dict[str, Callable[[socket.socket], object]] = {
     "feed": lambda client: client.sendall(b"?"),
     "eof": lambda client: client.shutdown(socket.SHUT_WR),
     "close": lambda client: client.close(),
-    "end_turn": lambda client: None,
+    "end_turn": lambda client: client.close(),
 }
 """Maps each dispatcher method to the client action that triggers it."""
 MODES = {"memory": MemoryDispatcher, "durable": Serving}
@@ -48,13 +48,13 @@ def test_a_state_that_may_be_half_changed_serves_nobody(
         if method != "end_turn":
             patched.setattr(MODES[mode], method, broken)
         server.start()
-    if method == "end_turn":
-        # The server can't start unless `end_turn` works, so break it only after start-up.
-        server.call(lambda service: setattr(service.server.dispatcher, "_outputs", broken))
     assert server._thread is not None
     with socket.create_connection(server.address, WAIT_S) as client:
-        if method not in ("open", "end_turn"):
+        if method != "open":
             assert client.recv(1)
+        if method == "end_turn":
+            # A timer may begin a turn at any moment, so break this only once the client is in.
+            server.call(lambda service: setattr(service.server.dispatcher, "_outputs", broken))
         CALLED_BY[method](client)
         server._thread.join(WAIT_S)
     assert server._service is not None
