@@ -15,6 +15,9 @@ from typing import Any
 from measure import clusters, load, release_build
 from measure.figure import Figure, Gate, Plan, Round, in_turns, p50_ms, p99_ms, requests_per_s
 
+#: A run lasts this many times the plan's seconds. Shorter runs give unsteady rates.
+LENGTH = 5
+
 
 def beside_etcd(
     plan: Plan,
@@ -22,17 +25,13 @@ def beside_etcd(
     *,
     slower: bool = False,
     tls: bool = False,
-    length: float = 1,
     **options: Any,
 ) -> Iterator[Round]:
-    """Load etcd and Ticketing in turns. Without a `program`, the nodes are Python nodes.
-
-    Each run lasts `length` times the plan's seconds.
-    """
+    """Load etcd and Ticketing in turns. Without a `program`, the nodes are Python nodes."""
     prefix = load.SLOWER_DISK if slower else ()
 
     def run(cluster: clusters.Cluster, seeds: Iterator[int]) -> dict[str, Any]:
-        return load.go_load(cluster, plan.seconds * length, seed=next(seeds), **options)
+        return load.go_load(cluster, plan.seconds * LENGTH, seed=next(seeds), **options)
 
     with (
         clusters.certificates() if tls else nullcontext() as files,
@@ -112,9 +111,7 @@ FIGURES = (
         "ms",
         0.7,
         at_least=False,
-        measure=partial(
-            _ticketingd_beside_etcd, slower=True, length=3, job="arrivals", rate=500, callers=64
-        ),
+        measure=partial(_ticketingd_beside_etcd, slower=True, job="arrivals", rate=500, callers=64),
         needs=("go", "etcd", "ticketingd"),
         on_disk=True,
         also=Gate(p99_ms, 0.5, at_least=False),

@@ -56,8 +56,8 @@ class Outcome:
         return cls(sum(gap for gap in gaps if gap > GAP_S_MIN), gaps[-1] > GAP_S_MIN, len(losses))
 
     def __str__(self) -> str:
-        # Unix times are inexact as floats, and 31.9999999 s must read "over 32".
-        return f"over {int(self.seconds + 1e-3)}" if self.is_ongoing else f"{self.seconds:.1f}"
+        # Unix times are inexact as floats, and 31.9999999 s must read "at least 32".
+        return f"at least {int(self.seconds + 1e-3)}" if self.is_ongoing else f"{self.seconds:.1f}"
 
 
 Outcomes = Mapping[Trial, Outcome]
@@ -102,16 +102,13 @@ def missing_cells(outcomes: Outcomes) -> list[str]:
 def lines(outcomes: Outcomes) -> list[str]:
     """Return the table. Each of its faults must have been tried on each of its systems."""
     systems = [system for system in TITLES if any(trial.system == system for trial in outcomes)]
-    has_verdict = {TICKETINGD, PYTHON} <= set(systems)
     head = ["fault", *(f"{TITLES[system]}, s without grants" for system in systems)]
     head += [f"{TITLES[system]}, locks lost" for system in systems]
-    head += [f"{TITLES[TICKETINGD]} against {TITLES[PYTHON]}"] * has_verdict
-    rows, worse = [head, ["---"] * len(head)], worse_rows(outcomes)
+    rows = [head, ["---"] * len(head)]
     for name, by_system in _rows(outcomes).items():
         sides = [by_system[system] for system in systems]
         lost = (f"{sum(one.lost for one in side)} of {HOLDERS * len(side)}" for side in sides)
-        verdict = ["WORSE" if name in worse else "no worse"] * has_verdict
-        rows.append([FAULTS[name].title, *map(_seconds, sides), *lost, *verdict])
+        rows.append([FAULTS[name].title, *map(_seconds, sides), *lost])
     return [f"| {' | '.join(row)} |" for row in rows]
 
 
@@ -130,4 +127,9 @@ def _seconds(rounds: Sequence[Outcome]) -> str:
     """Return the median and the range. Of two middle rounds, the worse one counts."""
     texts = [str(one) for one in _ranked(rounds)]
     middle = texts[len(texts) // 2]
-    return middle if texts[0] == texts[-1] else f"{middle} ({texts[0]}–{texts[-1]})"
+    if texts[0] == texts[-1]:
+        return middle
+    if any(one.is_ongoing for one in rounds):
+        # A lower bound has no place in a range.
+        return ", ".join(texts)
+    return f"{middle} ({texts[0]}–{texts[-1]})"

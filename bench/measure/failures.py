@@ -99,7 +99,9 @@ def run(plan: Plan, faults: Sequence[str], systems: Sequence[str], logs: Path) -
     report = "\n".join([*table.facts(where), "", *failure_table.lines(outcomes), ""])
     (logs / "table.md").write_text(report, encoding="utf-8")
     print(f"{report}\nSaved as {logs / 'table.json'}")
-    return failure_table.worse_rows(outcomes)
+    if worse := failure_table.worse_rows(outcomes):
+        print(f"ticketingd did worse than the Python nodes under: {', '.join(worse)}")
+    return worse
 
 
 def _side_by_side(

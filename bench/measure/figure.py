@@ -1,7 +1,7 @@
 """Defines benchmarks ("figures") that compare two set-ups, such as two servers.
 
 A benchmark runs for several rounds. In each round, the two set-ups ("sides") are measured back to
-back, so that background load affects both. The result is the median of the per-round ratios.
+back, so that background load affects both. The result is the ratio of the sides' medians.
 """
 
 from __future__ import annotations
@@ -129,8 +129,13 @@ class Result:
         return self.ratio_of(self.figure.value)
 
     def ratio_of(self, value: Callable[[dict[str, Any]], float]) -> Spread:
-        """Divide our side's value by the peer's in each round, and summarise."""
-        return Spread.of([value(each[OURS]) / value(each[self.peer]) for each in self.rounds])
+        """Return our median divided by the peer's, with the range of the rounds' own ratios.
+
+        The pages show both medians, so a reader can check the ratio.
+        """
+        ratio = self.side(OURS, value).median / self.side(self.peer, value).median
+        by_round = [value(each[OURS]) / value(each[self.peer]) for each in self.rounds]
+        return Spread(ratio, min(by_round), max(by_round))
 
     def judged_by(self, gate: Gate) -> Spread:
         """Return the values that this goal limits."""

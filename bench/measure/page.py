@@ -21,6 +21,8 @@ from tools.site import chart
 PICTURE = chart.CHART.relative_to(ROOT)
 PAGE = chart.RESULTS.relative_to(ROOT)
 README = Path("README.md")
+#: The rounds behind the pages, in the format of a saved run.
+PUBLISHED = Path("bench/published.json")
 #: The tables that may come from a run of their own. All others share one description of the
 #: host, and the README's claims and chart draw on them, so they are published together.
 SEPARATE = ("disk", "herd", "lone-clients", "clients")
@@ -85,50 +87,49 @@ def headline(results: Sequence[Result]) -> list[str]:
     """Return the README's chart and claims. Their wording holds whichever side is ahead."""
     rows = {result.figure.name: result for result in results}
 
+    def medians(name: str, value: table.Value = requests_per_s) -> list[str]:
+        row = rows[name]
+        return [table.number(row.side(side, value).median) for side in (OURS, row.peer)]
+
     def times(name: str) -> str:
-        ratio = rows[name].ratio
-        return "about as fast" if ratio.ties_with(1) else f"{ratio.median:.1f} times as fast"
+        if rows[name].ratio.ties_with(1):
+            return "about as fast"
+        # Dividing the rounded figures gives the ratio that a reader gets.
+        ours, theirs = (float(figure.replace(",", "")) for figure in medians(name))
+        return f"{ours / theirs:.1f} times as fast"
 
-    def share(name: str) -> str:
-        ratio = rows[name].ratio
-        return "about as much" if ratio.ties_with(1) else f"{ratio.median:.0%} as much"
-
-    key = rows["contended-key"]
-    waits, grants = (
-        [table.number(key.side(side, value).median) for side in (OURS, key.peer)]
-        for value in (longest_ms, requests_per_s)
-    )
-
-    def rate(held: int) -> str:
-        return table.number(rows[f"steady-{held}"].side(OURS).median)
-
-    def size(held: int) -> str:
-        return f"{table.number(rows[f'steady-{held}'].side(OURS, itemgetter('mb')).most)} MB"
-
-    def etcd(kind: str) -> str:
-        one, many = (times(f"ticketingd-cluster-{kind}-{callers}") for callers in (1, 64))
-        return f"{one} for one client, and {many} for 64"
-
+    rate, _ = medians("steady-0")
+    mb = table.number(rows["steady-0"].side(OURS, itemgetter("mb")).most)
+    our_wait, their_wait = medians("contended-key", longest_ms)
     claims = (
-        f"**Under steady load,** three `ticketingd` serve {rate(0)} requests a second, and no node"
-        f" takes more than {size(0)}. That is {times('steady-0')} as one Redis or Valkey without a"
-        " disk. Each client sends 64 requests at a time, and the nodes sync before they reply.",
-        f"**If both sides hold 100,000 other locks,** the nodes serve {rate(100_000)} a second in"
-        f" {size(100_000)} each, and are {times('steady-100000')}. With a million, they serve"
-        f" {rate(1_000_000)} in {size(1_000_000)}, and are {times('steady-1000000')}.",
-        f"**Compared with etcd, both with TLS,** the three nodes are {etcd('tls')}. On a slower"
-        f" disk and without TLS, they are {etcd('slow')}.",
-        f"**One `ticketingd` in memory** uses {share('ticketingd-one')} CPU time per request as"
-        f" the better of Redis and Valkey, and {share('ticketingd')} with 64 requests at a time.",
+        f"**Under steady load,** three `ticketingd` that share two cores serve {rate} requests a"
+        f" second, in at most {mb} MB each. They sync before they reply, and are"
+        f" {times('steady-0')} as one {rows['steady-0'].peer} without a disk.",
+        "**Compared with etcd, both with TLS,** the three nodes are"
+        f" {times('ticketingd-cluster-tls-1')} for one client, and"
+        f" {times('ticketingd-cluster-tls-64')} for 64.",
         "**If eight clients compete for one key on the Python server,** the longest wait is"
-        f" {waits[0]} ms, at {grants[0]} grants a second. With the lock library {key.peer},"
-        f" it is {waits[1]} ms, at {grants[1]} grants a second.",
+        f" {our_wait} ms. With the lock library {rows['contended-key'].peer},"
+        f" it is {their_wait} ms.",
     )
     items = (
         textwrap.fill(each, 140, initial_indent="- ", subsequent_indent="  ") for each in claims
     )
     words = "Bar chart of the requests per second of Ticketing, Redis or Valkey, and etcd"
     return [f"![{words}]({PICTURE.as_posix()})", "", *items]
+
+
+def _merged(published: Path, new: Saved, *, is_new_host: bool) -> str:
+    """Return the text of the published run, with the new rows in place of its own."""
+    whole = Saved()
+    if published.exists():
+        whole.add(published)
+    whole.rounds |= new.rounds
+    host = new.hosts[0] if is_new_host or not whole.hosts else whole.hosts[0]
+    figures = table.as_json(host, whole.results())["figures"]
+    # With a line for each row, a diff shows which rows were measured again.
+    rows = ",\n".join(json.dumps(figure, ensure_ascii=False) for figure in figures)
+    return f'{{"machine": {json.dumps(host, ensure_ascii=False)}, "figures": [\n{rows}\n]}}\n'
 
 
 def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
@@ -145,7 +146,10 @@ def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
     if saved.failures:
         blocks["failures"] = [*failure_table.lines(saved.failures), "", *saved.failure_notes]
     texts = {PAGE: filled((root / PAGE).read_text("utf-8"), blocks)}
-    if names - set(SEPARATE):
+    has_headline = bool(names - set(SEPARATE))
+    if results:
+        texts[PUBLISHED] = _merged(root / PUBLISHED, saved, is_new_host=has_headline)
+    if has_headline:
         texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(saved.hosts[0])})
         texts[README] = filled((root / README).read_text("utf-8"), {"headline": headline(results)})
         texts[PICTURE] = chart.draw(texts[PAGE])

@@ -25,9 +25,9 @@ def grants(first_s: float, last_s: float) -> list[str]:
         (grants(-5, -4) + grants(1.5, 33), "1.5"),
         (grants(-1, 2) + grants(3, 10) + grants(12.5, 32), "3.5"),
         (grants(-1, 2) + grants(2.2, 32), "0.0"),
-        (grants(-1, 0), "over 32"),
-        (grants(-1, 1.3) + grants(33, 34), "over 30"),
-        ([f"{BEGAN + 1} failed not granted"], "over 32"),
+        (grants(-1, 0), "at least 32"),
+        (grants(-1, 1.3) + grants(33, 34), "at least 30"),
+        ([f"{BEGAN + 1} failed not granted"], "at least 32"),
     ],
 )
 def test_the_gaps_between_grants_are_added_up(lines: list[str], text: str) -> None:
@@ -52,14 +52,16 @@ def test_a_row_has_the_median_and_range_of_each_system_and_all_lost_locks() -> N
     table = failure_table.lines(outcomes_of(*SYSTEMS) | killed)
     assert len(table) == 2 + len(FAULTS)
     assert table[2] == (
-        "| the leader is killed | over 32 | 7.0 (0.5–over 5) | over 32"
-        " | 36 of 36 | 3 of 36 | 36 of 36 | WORSE |"
+        "| the leader is killed | at least 32 | 0.5, 7.0, at least 5 | at least 32"
+        " | 36 of 36 | 3 of 36 | 36 of 36 |"
     )
-    assert all(row.endswith("| no worse |") for row in table[3:])
+    assert failure_table.worse_rows(outcomes_of(*SYSTEMS) | killed) == ["killed"]
+    killed[Trial(1, "killed", "python")] = Outcome(5.5, False, 2)
+    assert "| 5.5 (0.5–7.0) |" in failure_table.lines(killed)[2]
 
 
 def test_a_verdict_needs_both_servers() -> None:
-    assert failure_table.lines(outcomes_of("ticketingd", "python"))[2].endswith("| no worse |")
+    assert failure_table.worse_rows(outcomes_of("ticketingd", "etcd")) == []
     assert failure_table.lines(outcomes_of("ticketingd", "etcd"))[2].endswith("| 36 of 36 |")
 
 

@@ -38,11 +38,7 @@ def test_a_star_selects_several_rows() -> None:
     assert [row.name for row in figures_named(["large-*"])] == ["large-snapshots", "large-expiry"]
 
 
-def test_the_ratio_is_the_median_of_the_rounds_own_ratios() -> None:
-    """The result is the median of the ratios, not the ratio of the medians.
-
-    In the second example, the ratio of the medians would be 2.5.
-    """
+def test_the_ratio_is_that_of_the_medians_with_the_range_of_the_rounds() -> None:
     measured = result(
         "cluster-8", [(run(100), run(300)), (run(200), run(200)), (run(50), run(100))]
     )
@@ -50,7 +46,7 @@ def test_the_ratio_is_the_median_of_the_rounds_own_ratios() -> None:
     measured = result(
         "cluster-8", [(run(100), run(500)), (run(200), run(800)), (run(400), run(400))]
     )
-    assert measured.ratio.median == 4.0
+    assert measured.ratio == Spread(2.5, 1.0, 5.0)
     assert measured.side("ticketing").median / measured.side("etcd").median == 2.5
 
 

@@ -76,10 +76,9 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "`ticketingd` in memory** uses 25% as much CPU time" in claims
-    assert "the longest wait is 2.00 ms, at 4,000 grants" in claims
+    assert "the longest wait is 2.00 ms." in claims
     assert "with TLS,** the three nodes are 4.0 times as fast for one client" in claims
-    assert "serve 4,000 requests a second, and no node takes more than 0.250 MB" in claims
+    assert "serve 4,000 requests a second, in at most 0.250 MB" in claims
     assert chart.count(">4,000<") == 5
 
 
@@ -87,7 +86,6 @@ def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
     page.publish([save(root / "one.json", 1)], root)
     claims = " ".join(texts(root)[1].split())
     assert "are about as fast for one client" in claims
-    assert "uses about as much CPU time" in claims
 
 
 def test_a_new_run_leaves_nothing_of_the_old_one(root: Path) -> None:
@@ -113,12 +111,14 @@ def test_a_run_of_some_tables_replaces_only_those(root: Path) -> None:
     assert len(changed) == len(names)
     assert all("| 2,000 / 1,000 |" in row for row in changed)
     assert after[1:] == before[1:]
+    page.publish([root / page.PUBLISHED], root)
+    assert texts(root) == after
 
 
 def test_failures_are_published_and_a_further_file_replaces_its_faults(root: Path) -> None:
     page.publish([save_failures(root / "a", 1), save_failures(root / "b", 3, "frozen")], root)
-    assert "| the leader is killed | 1.0 | 2.0 | 0 of 12 | 0 of 12 | no worse |" in texts(root)[0]
-    assert "| the leader is frozen | 3.0 | 2.0 | 0 of 12 | 0 of 12 | WORSE |" in texts(root)[0]
+    assert "| the leader is killed | 1.0 | 2.0 | 0 of 12 | 0 of 12 |" in texts(root)[0]
+    assert "| the leader is frozen | 3.0 | 2.0 | 0 of 12 | 0 of 12 |" in texts(root)[0]
 
 
 def test_a_bad_file_or_page_changes_nothing(root: Path) -> None:
