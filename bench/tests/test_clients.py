@@ -21,12 +21,12 @@ def row(name: str, *lines: str, work_s: float = 0) -> str:
     return table.lines(figure.table, [result], with_goals=True)[2]
 
 
-def test_a_client_is_compared_with_the_fastest_set_up_round_by_round() -> None:
+def test_a_client_is_compared_with_the_fastest_set_up() -> None:
     first = ("ticketing 20000 5 100 900", "pool 500 80 9000 9900", "piped 10000 8 200 2000")
     second = ("ticketing 3000 5 100 900", "pool 500 80 9000 9900", "piped 1000 8 200 2000")
     assert row("client-go-64", *first, *second) == (
         "| Go, 64 callers | piped | 11,500 / 5,500 | 0.100 / 0.200 | 0.900 / 2.00 | 5.00 / 8.00"
-        " | 2.50 (2.00–3.00) | ≥ 1.3 met |"
+        " | 2.09 (2.00–3.00) | ≥ 1.3 met |"
     )
 
 
