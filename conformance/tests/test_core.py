@@ -70,7 +70,9 @@ def test_required_cases_use_only_the_required_commands():
             continue
         for step in flattened(core_form(cases[test.id]).steps):
             if step.verb not in HARNESS_VERBS:
-                assert {item.name for item in step.fields} <= options[step.verb], test.id
+                # `into` names a variable of the harness, and never reaches the adapter.
+                sent = {item.name for item in step.fields} - {"into"}
+                assert sent <= options[step.verb], test.id
 
 
 def test_a_small_client_passes_and_learns_what_was_not_tested():
