@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 import tomllib
@@ -145,6 +146,9 @@ def check_a_secret_without_a_locale(
     name: str, program: str, folder: Path, environment: dict[str, str]
 ) -> None:
     (file := folder.with_name("secret")).write_text("0123456789abcdefü", "utf-8")
+    if name == "ruby":
+        # Without a locale, RubyGems can't read the accent of the clone's path in Gemfile.lock.
+        program = shlex.join(["ruby", f"-I{ROOT_DIR}/clients/ruby/lib", "main.rb"])
     script = f'unset LANG "${{!LC_@}}"; export TICKETING_SECRET=$(cat {file})\n{program}'
     with ServerProcess(secret_file=str(file)) as server:
         environment = environment | {"TICKETING_URL": server.url}
