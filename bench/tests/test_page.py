@@ -69,6 +69,12 @@ def root(tmp_path: Path) -> Path:
     return tmp_path
 
 
+def test_the_committed_run_gives_the_committed_pages(root: Path) -> None:
+    shutil.copy(ROOT / page.PAGE, root / page.PAGE)  # Some tables come from other runs.
+    page.publish([ROOT / page.PUBLISHED], root)
+    assert texts(root) == texts(ROOT)
+
+
 def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     benchmarks, readme, chart = texts(root)
     assert all(f"\n| {row.title} | " in benchmarks for row in ROWS)
