@@ -103,7 +103,8 @@ func (o *dialOptions) newClient(url string) (client *Client, err error) {
 
 // Close cancels pending acquires, releases held tickets, closes the connection and stops the
 // client's goroutines. Queued events are still delivered to the hook. Close takes at most about a
-// second, in which it reconnects if it has anything to release.
+// second, in which it reconnects if it has anything to release, or about five if the program keeps
+// being paused.
 //
 // Pending calls fail with ErrClosed, and tickets that are still held are marked as lost. With
 // ReleaseOnClose(false), the server keeps these tickets until their leases expire. Close may be

@@ -127,7 +127,7 @@ class Ticket
 
 /**
  * A thread-safe Ticketing client. The destructor releases the client's tickets and closes the
- * connection. It blocks for up to about a second.
+ * connection. It blocks for up to about a second, or about five if the program keeps being paused.
  */
 class Client
 {

@@ -125,9 +125,9 @@ namespace Ticketing
         /// <summary>Closes the client: cancels pending acquires, releases its tickets and
         /// disconnects.</summary>
         /// <remarks>
-        /// This takes no more than about a second, even if no server is reachable. Pending calls fail with
-        /// <see cref="ErrorKind.Closed"/>, and tickets that are still held are lost. It is safe to call this
-        /// method more than once.
+        /// This takes no more than about a second, even if no server is reachable, or about five if the
+        /// program keeps being paused. Pending calls fail with <see cref="ErrorKind.Closed"/>, and tickets
+        /// that are still held are lost. It is safe to call this method more than once.
         /// </remarks>
         public async ValueTask DisposeAsync()
         {

@@ -181,10 +181,11 @@ class Client:
     def close(self) -> None:
         """Abort all pending calls, release all tickets, and close the connection.
 
-        Closing takes at most about a second, even if the server can't be reached. Calls that are
-        waiting in other threads fail with ClosedError, and tickets that are still held are lost. It
-        is safe to call this method more than once. With `release_on_close=False`, the server keeps
-        the tickets until their leases expire.
+        Closing takes at most about a second, even if the server can't be reached, or about five if
+        the program keeps being paused. Calls that are waiting in other threads fail with
+        ClosedError, and tickets that are still held are lost. It is safe to call this method more
+        than once. With `release_on_close=False`, the server keeps the tickets until their leases
+        expire.
         """
         self._closed = True
         if self._finalizer is not None:

@@ -105,9 +105,10 @@ module Ticketing
     end
 
     # Cancels pending acquires, releases held tickets, closes the connection and stops the client's
-    # threads. This takes at most about a second, even if no server is reachable. Pending calls fail
-    # with {ClosedError}, and tickets that are still held are marked as lost. It is safe to call
-    # this method more than once. If the call is interrupted, the client still closes.
+    # threads. This takes at most about a second, even if no server is reachable, or about five if
+    # the program keeps being paused. Pending calls fail with {ClosedError}, and tickets that are
+    # still held are marked as lost. It is safe to call this method more than once. If the call is
+    # interrupted, the client still closes.
     #
     # @return [void]
     def close

@@ -298,9 +298,9 @@ public interface TicketingClient extends AutoCloseable {
 
     /**
      * Cancels pending acquires, releases held tickets, disconnects and stops the client's threads.
-     * This takes about a second at most, even if no server is reachable. Pending calls fail with
-     * the kind {@code CLOSED}, and tickets that are still held are marked as lost. It is safe to
-     * call this method more than once.
+     * This takes about a second at most, even if no server is reachable, or about five if the
+     * program keeps being paused. Pending calls fail with the kind {@code CLOSED}, and tickets that
+     * are still held are marked as lost. It is safe to call this method more than once.
      */
     @Override
     void close();
