@@ -33,7 +33,7 @@ extern "C" {
 #endif
 
 /** The version of this library. */
-#define TICKETING_VERSION "0.7.0"
+#define TICKETING_VERSION "0.8.0"
 
 /**
  * Returns the name of a status, such as "timeout" or "held". All Ticketing clients use the same
@@ -166,7 +166,8 @@ TICKETING_API ticketing_status ticketing_wait_lost(ticketing_ticket *ticket, int
 TICKETING_API ticketing_status ticketing_run(ticketing_client *client, int64_t timeout_ms);
 /**
  * Releases the client's tickets and closes its connection, reconnecting first if necessary. Any
- * pending calls fail. This function returns within about a second.
+ * pending calls fail. This function returns within about a second, or about five if the program
+ * keeps being paused.
  */
 TICKETING_API void ticketing_close(ticketing_client *client);
 /**

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 else:
     OnEvent = _TlsOption = object
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 """The version of this package."""
 
 
