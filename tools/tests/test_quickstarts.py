@@ -7,6 +7,7 @@ import re
 import shlex
 import subprocess
 import sys
+import textwrap
 import tomllib
 from pathlib import Path
 
@@ -29,6 +30,7 @@ from tools.trials.quickstart import (
 
 LANGUAGES = load_languages()
 PROJECTS = tomllib.loads(Path(__file__).with_name("readme_projects.toml").read_text("utf-8"))
+CODE = re.compile(r"```\S+\n(.*?)```", re.DOTALL)
 NOBODY = "127.0.0.1:1"
 A_SENTENCE = rf"(?m)^[^{{}}]*{NOBODY}[^{{}}]*$"
 """Matches a readable error message that mentions the unreachable server's address.
@@ -93,6 +95,46 @@ def test_a_page_without_a_quickstart_is_refused(page: str) -> None:
         read_quickstart(page)
 
 
+def semaphore_program(page: str) -> str:
+    """Return the program of "First lock" with the changes that "Semaphores" shows.
+
+    The section's block replaces as many lines as it has, so that its line with the key "printers"
+    lands on the line with "orders/42". Any import in the section's text goes on top.
+    """
+    semaphores = section(page, "Semaphores")
+    program = CODE.findall(section(page, "First lock"))[0].splitlines(keepends=True)
+    (block,) = CODE.findall(semaphores)
+    changed = block.splitlines()
+    start = line_with('"orders/42"', program) - line_with('"printers"', changed)
+    indentation = program[start].removesuffix(program[start].lstrip())
+    program[start : start + len(changed)] = [textwrap.indent(block, indentation)]
+    imports = [f"{line}\n" for line in re.findall(r"`(import .*?)`", semaphores)]
+    return "".join(imports + program)
+
+
+def line_with(text: str, lines: list[str]) -> int:
+    """Return the index of the only line that contains `text`."""
+    found = [index for index, line in enumerate(lines) if text in line]
+    if len(found) != 1:
+        raise BadPage(f"exactly one line must contain {text} (found {len(found)})")
+    return found[0]
+
+
+def page_with(program: str, change: str) -> str:
+    return f"\n## First lock\n```c\n{program}```\n## Semaphores\n```c\n{change}```\n"
+
+
+def test_a_semaphore_replaces_the_lines_around_the_acquire() -> None:
+    page = page_with('a\n  b\n    "orders/42"\n  c\nd\n', 'B\n  "printers"\nC\n')
+    assert semaphore_program(page) == 'a\n  B\n    "printers"\n  C\nd\n'
+
+
+@pytest.mark.parametrize("count", [0, 2])
+def test_a_semaphore_needs_exactly_one_acquire(count: int) -> None:
+    with pytest.raises(BadPage, match=f"found {count}"):
+        semaphore_program(page_with('"orders/42"\n' * count, '"printers"\n'))
+
+
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     """An empty project folder."""
@@ -119,8 +161,6 @@ def test_the_quickstart_of_a_language(name: str, clone: Path, home: Path) -> Non
         pytest.skip(reason)
     page = (ROOT_DIR / language.quickstart).read_text("utf-8")
     quickstart = read_quickstart(page)
-    as_before = f"```sh\n{quickstart.program}```\n```text\nI hold printers with token 1\n```\n"
-    semaphore = read_quickstart(section(page, "Semaphores") + as_before)
     # The Go client has no dependencies, so Go has no reason to ask for the module's path.
     environment = new_user(home, GOPROXY="off")
     with ServerProcess() as server, ticketing.sync.connect(server.url) as client:
@@ -128,10 +168,11 @@ def test_the_quickstart_of_a_language(name: str, clone: Path, home: Path) -> Non
         printed = run(quickstart.terminals, clone, environment)
         assert matches(quickstart.expected, printed), printed
         (folder,) = clone.parent.glob("first-lock-*")
+        (folder / PROJECTS[name]["file"]).write_text(semaphore_program(page))
         # The program gets the key only if it allows three holders.
         with client.acquire("printers", limit=3), client.acquire("printers", limit=3):
-            printed = run(semaphore.terminals, folder, environment)
-        assert matches(semaphore.expected, printed), printed
+            printed = run([quickstart.program], folder, environment)
+        assert matches("I hold printers with token 1", printed), printed
     # If no server is running, the example program must print a helpful error.
     environment["TICKETING_URL"] = f"ticketing://{NOBODY}"
     with pytest.raises(CommandFailed, match=A_SENTENCE):
@@ -161,7 +202,7 @@ def check_a_secret_without_a_locale(
 
 def check_an_outage(name: str, page: str, folder: Path, environment: dict[str, str]) -> None:
     """Run the page's code for a free key, for a held key, and without a server."""
-    (snippet,) = re.findall(r"```\S+\n(.*?)```", section(page, "Errors"), re.DOTALL)
+    (snippet,) = CODE.findall(section(page, "Errors"))
     file = folder / PROJECTS[name]["file"]
     before = file.read_text()
     file.write_text(PROJECTS[name]["program"].replace("SNIPPET", snippet))

@@ -39,11 +39,11 @@ test("the README's programs release their keys if a signal aborts their work", a
   await using server = await Server.start();
   const env = { ...process.env, TICKETING_URL: server.url };
   const programs = [...README.matchAll(/```js\n(import .*?)```/gs)];
-  assert.equal(programs.length, 2);
+  assert.equal(programs.length, 1);
   for (const [, program] of programs) {
     const code = `const stop = new AbortController();\n${program}`
       .replace("ticketing-client", `${new URL("build/src/index.js", ROOT)}`)
-      .replace(/(\{ limit: 3 \}, )?async/, "{ signal: stop.signal }, async")
+      .replace("async", "{ signal: stop.signal }, async")
       // With another call under way, the release is not written at once.
       .replace(
         /console\.log.*/,
