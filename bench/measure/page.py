@@ -24,7 +24,7 @@ README = Path("README.md")
 #: The rounds behind the pages, in the format of a saved run.
 PUBLISHED = Path("bench/published.json")
 #: The tables that may come from a run of their own. All others share one description of the
-#: host, and the README's claims and chart draw on them, so they are published together.
+#: host, so they are published together.
 SEPARATE = ("disk", "herd", "lone-clients", "clients")
 
 
@@ -100,14 +100,22 @@ def headline(results: Sequence[Result]) -> list[str]:
 
     rate, _ = medians("steady-0")
     mb = table.number(rows["steady-0"].side(OURS, itemgetter("mb")).most)
+    single_rate, _ = medians("ticketingd-disk")
+    single_mb, _ = medians("ticketingd-disk", itemgetter("mb"))
+    full_rate, _ = medians("steady-1000000")
+    full_mb = table.number(rows["steady-1000000"].side(OURS, itemgetter("mb")).most)
+    ordinary_rate, _ = medians("ticketingd-cluster-tls-64")
     our_wait, their_wait = medians("contended-key", longest_ms)
     claims = (
-        f"**Under steady load,** three `ticketingd` that share two cores serve {rate} requests a"
-        f" second, in at most {mb} MB each. They sync before they reply, and are"
-        f" {times('steady-0')} as one {rows['steady-0'].peer} without a disk.",
-        "**Compared with etcd, both with TLS,** the three nodes are"
-        f" {times('ticketingd-cluster-tls-1')} for one client, and"
-        f" {times('ticketingd-cluster-tls-64')} for 64.",
+        "**With 64 ordinary callers and TLS,** each making one request at a time, three"
+        f" `ticketingd` serve {ordinary_rate} requests a second. That is"
+        f" {times('ticketingd-cluster-tls-64')} as etcd. For one caller, they are"
+        f" {times('ticketingd-cluster-tls-1')}.",
+        "**With 3,200 pipelined requests, no TLS and an otherwise empty table,** one durable"
+        f" `ticketingd` serves {single_rate} requests a second, in {single_mb} MB.",
+        f"**Under that load, three nodes** serve {rate} requests a second, in at most {mb} MB each."
+        f" That is {times('steady-0')} as one {rows['steady-0'].peer} without a disk. While a"
+        f" million other locks are held, they serve {full_rate}, in {full_mb} MB each.",
         "**If eight clients compete for one key on the Python server,** the longest wait is"
         f" {our_wait} ms. With the lock library {rows['contended-key'].peer},"
         f" it is {their_wait} ms.",
@@ -119,14 +127,18 @@ def headline(results: Sequence[Result]) -> list[str]:
     return [f"![{words}]({PICTURE.as_posix()})", "", *items]
 
 
-def _merged(published: Path, new: Saved, *, is_new_host: bool) -> str:
-    """Return the text of the published run, with the new rows in place of its own."""
+def _merged(published: Path, new: Saved, *, is_new_host: bool) -> Saved:
+    """Return the published run, with the new rows in place of its own."""
     whole = Saved()
     if published.exists():
         whole.add(published)
-    whole.rounds |= new.rounds
-    host = new.hosts[0] if is_new_host or not whole.hosts else whole.hosts[0]
-    figures = table.as_json(host, whole.results())["figures"]
+    hosts = new.hosts if is_new_host or not whole.hosts else whole.hosts
+    return Saved(hosts, whole.rounds | new.rounds)
+
+
+def _as_text(run: Saved) -> str:
+    host = run.hosts[0]
+    figures = table.as_json(host, run.results())["figures"]
     # With a line for each row, a diff shows which rows were measured again.
     rows = ",\n".join(json.dumps(figure, ensure_ascii=False) for figure in figures)
     return f'{{"machine": {json.dumps(host, ensure_ascii=False)}, "figures": [\n{rows}\n]}}\n'
@@ -146,12 +158,12 @@ def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
     if saved.failures:
         blocks["failures"] = [*failure_table.lines(saved.failures), "", *saved.failure_notes]
     texts = {PAGE: filled((root / PAGE).read_text("utf-8"), blocks)}
-    has_headline = bool(names - set(SEPARATE))
     if results:
-        texts[PUBLISHED] = _merged(root / PUBLISHED, saved, is_new_host=has_headline)
-    if has_headline:
-        texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(saved.hosts[0])})
-        texts[README] = filled((root / README).read_text("utf-8"), {"headline": headline(results)})
+        whole = _merged(root / PUBLISHED, saved, is_new_host=bool(names - set(SEPARATE)))
+        texts[PUBLISHED] = _as_text(whole)
+        texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(whole.hosts[0])})
+        claims = {"headline": headline(whole.results())}
+        texts[README] = filled((root / README).read_text("utf-8"), claims)
         texts[PICTURE] = chart.draw(texts[PAGE])
     for path, text in texts.items():
         (root / path).write_text(text, "utf-8")

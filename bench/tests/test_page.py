@@ -83,7 +83,7 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
     assert "the longest wait is 2.00 ms." in claims
-    assert "with TLS,** the three nodes are 4.0 times as fast for one client" in claims
+    assert "4.0 times as fast as etcd. For one caller, they are 4.0 times as fast." in claims
     assert "serve 4,000 requests a second, in at most 0.250 MB" in claims
     assert chart.count(">4,000<") == 5
 
@@ -91,7 +91,7 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
 def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
     page.publish([save(root / "one.json", 1)], root)
     claims = " ".join(texts(root)[1].split())
-    assert "are about as fast for one client" in claims
+    assert "For one caller, they are about as fast." in claims
 
 
 def test_a_new_run_leaves_nothing_of_the_old_one(root: Path) -> None:
@@ -116,7 +116,10 @@ def test_a_run_of_some_tables_replaces_only_those(root: Path) -> None:
     changed = set(after[0].splitlines()) - set(before[0].splitlines())
     assert len(changed) == len(names)
     assert all("| 2,000 / 1,000 |" in row for row in changed)
-    assert after[1:] == before[1:]
+    claims = " ".join(after[1].split())
+    assert "one durable `ticketingd` serves 2,000 requests a second, in 0.500 MB" in claims
+    assert "three nodes** serve 4,000 requests a second" in claims
+    assert after[2] == before[2]
     page.publish([root / page.PUBLISHED], root)
     assert texts(root) == after
 
