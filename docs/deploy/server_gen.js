@@ -140,7 +140,7 @@ const SERVER = {
       "name": "restart-grace",
       "default": "0",
       "takes": "a duration from 0 to 30d, with its unit (ms, s, m, h, d)",
-      "about": "how long the server waits after a start before it grants anything, so that leases from before the restart can end; you must choose a value (0 is possible) if other machines can connect; with --data-dir, which keeps tickets, only a server or a whole cluster that starts without data waits",
+      "about": "how long the server waits after a start before it grants anything, so that leases from before the restart can end; without --data-dir, you must choose a value (0 is possible) if other machines can connect; with --data-dir, which keeps tickets, only a server or a whole cluster that starts without data waits",
       "kind": "duration",
       "low": 0,
       "high": 2592000000

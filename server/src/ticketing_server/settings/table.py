@@ -356,9 +356,9 @@ SETTINGS: tuple[Setting, ...] = (
         "0",
         _DURATION_TAKES(low="0", high="30d"),
         "how long the server waits after a start before it grants anything, so that leases from"
-        " before the restart can end; you must choose a value (0 is possible) if other machines"
-        " can connect; with --data-dir, which keeps tickets, only a server or a whole cluster that"
-        " starts without data waits",
+        " before the restart can end; without --data-dir, you must choose a value (0 is possible)"
+        " if other machines can connect; with --data-dir, which keeps tickets, only a server or a"
+        " whole cluster that starts without data waits",
         duration(0, 30 * 86_400_000),
         "30s",
         limit="restart_grace_ms",

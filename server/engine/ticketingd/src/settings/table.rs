@@ -116,7 +116,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("reattach-grace", "40s", Kind::Duration(0, 86_400_000),
         "how long a waiter keeps its place after its connection is lost"),
     setting("restart-grace", "0", Kind::Duration(0, 2_592_000_000),
-        "how long the server waits after a start before it grants anything, so that leases from before the restart can end; you must choose a value (0 is possible) if other machines can connect; with --data-dir, which keeps tickets, only a server or a whole cluster that starts without data waits"),
+        "how long the server waits after a start before it grants anything, so that leases from before the restart can end; without --data-dir, you must choose a value (0 is possible) if other machines can connect; with --data-dir, which keeps tickets, only a server or a whole cluster that starts without data waits"),
     setting("log-format", "text", Kind::Choice(&["text", "json"]),
         "format of log lines"),
     setting("log-level", "info", Kind::Choice(&["debug", "info", "warning", "error"]),
