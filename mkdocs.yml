@@ -132,6 +132,7 @@ nav:
           - docs/operate/console.md
           - docs/operate/troubleshooting.md
   - Look up:
+      - docs/library-reference.md
       - docs/settings.md
       - docs/ports.md
       - Metrics: spec/metrics.md

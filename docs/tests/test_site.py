@@ -121,7 +121,8 @@ def test_one_choice_of_language_switches_all_tabs(site: Path, page: Any) -> None
 
 
 @pytest.mark.parametrize(
-    "name", ["docs/libraries", "docs/settings", "docs/operate/troubleshooting", "spec/FORMATS"]
+    "name",
+    ["docs/library-reference", "docs/settings", "docs/operate/troubleshooting", "spec/FORMATS"],
 )
 def test_a_phone_shows_the_sentences_in_tables(site: Path, page: Any, name: str) -> None:
     page.set_viewport_size({"width": 375, "height": 900})

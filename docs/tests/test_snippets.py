@@ -91,7 +91,7 @@ def test_the_completions_and_the_manual_page_load(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_scripts_of_the_shell_page_run(tmp_path: Path) -> None:
-    steps = ("backup", "transfer", "sign", "report", "first_step", "second_step")
+    steps = ("backup", "transfer", "report", "first_step", "second_step", "sign")
     for name in steps:
         (tmp_path / f"{name}.sh").write_text(f"#!/bin/sh\necho {name} >> done\n")
         (tmp_path / f"{name}.sh").chmod(0o755)
@@ -109,7 +109,7 @@ def test_the_python_fake_runs() -> None:
 
 
 def test_the_test_of_two_workers_passes(tmp_path: Path) -> None:
-    (code,) = blocks("docs/libraries.md", "python")
+    (code,) = blocks("docs/library-reference.md", "python")
     (tmp_path / "test_workers.py").write_text(code)
     assert "1 passed" in shell("pytest test_workers.py", tmp_path)
 
