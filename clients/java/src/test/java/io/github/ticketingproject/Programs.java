@@ -82,7 +82,9 @@ final class Programs {
     private static void fullHeap(TicketingClient client) throws Exception {
         AcquireOptions renewed =
                 new AcquireOptions().withLease(TestServer.UNIT).withAutoExtend(true);
-        Ticket ticket = client.acquire("full-heap", renewed);
+        // Renewals make the client allocate. On a busy machine, this short lease may end first.
+        Ticket renewing = client.acquire("renewing", renewed);
+        Ticket ticket = client.acquire("full-heap");
         CompletableFuture<LostReason> lost = ticket.lost().toCompletableFuture();
         CompletableFuture<Ticket> waiting = client.acquireAsync("full-heap");
         long fullMs = 2 * TestServer.UNIT.toMillis();
@@ -103,7 +105,8 @@ final class Programs {
             cause = cause.getCause();
         }
         System.out.println(cause.getClass().getSimpleName());
-        client.acquire("full-heap").release();
+        Reference.reachabilityFence(renewing);
+        client.acquire("renewing").release();
         System.out.println("acquired");
     }
 
