@@ -161,10 +161,11 @@ def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
     if results:
         whole = _merged(root / PUBLISHED, saved, is_new_host=bool(names - set(SEPARATE)))
         texts[PUBLISHED] = _as_text(whole)
-        texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(whole.hosts[0])})
-        claims = {"headline": headline(whole.results())}
-        texts[README] = filled((root / README).read_text("utf-8"), claims)
-        texts[PICTURE] = chart.draw(texts[PAGE])
+        if {"steady-0", "ticketingd-disk"} <= whole.rounds.keys():  # The claims need both runs.
+            texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(whole.hosts[0])})
+            claims = {"headline": headline(whole.results())}
+            texts[README] = filled((root / README).read_text("utf-8"), claims)
+            texts[PICTURE] = chart.draw(texts[PAGE])
     for path, text in texts.items():
         (root / path).write_text(text, "utf-8")
         print(f"{path}: written")

@@ -144,3 +144,11 @@ def test_a_bad_file_or_page_changes_nothing(root: Path) -> None:
         with pytest.raises(BenchError, match=error):
             page.publish([path], root)
     assert texts(root) == before
+
+
+def test_a_run_of_some_tables_needs_no_published_run(root: Path) -> None:
+    before = texts(root)
+    (root / page.PUBLISHED).unlink()
+    page.publish([save(root / "two.json", 2, "herd")], root)
+    assert texts(root)[0] != before[0]
+    assert texts(root)[1:] == before[1:]
