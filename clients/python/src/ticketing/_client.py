@@ -180,7 +180,8 @@ class Client:
         If the ticket is lost inside an `async with` block, the block is cancelled, and LostError is
         raised at its end. If the block itself raises an error, you get that error instead. The
         cancellation goes to the task that entered the block. It doesn't stop `asyncio.to_thread`,
-        so let such a thread take the lock itself, with `ticketing.sync`.
+        so let such a thread take the lock itself, with `ticketing.sync`. The task is cancelled only
+        once, and the code that it awaits can swallow that, so loop on `not ticket.is_lost`.
         """
         return Acquisition(self._acquire((key,), lease, wait_timeout, auto_extend, limit, shared))
 
