@@ -9,6 +9,7 @@ import signal
 import sqlite3
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -123,6 +124,70 @@ def test_the_next_copy_leads_after_a_crash_and_after_a_stop(
         for copy in copies:
             copy.kill()
             copy.communicate()
+
+
+@pytest.fixture(params=["raise", "pass"], ids=["is cancelled", "swallows the cancellation"])
+def leader(
+    request: pytest.FixtureRequest, server: ServerThread, tmp_path: Path
+) -> Iterator[subprocess.Popen[str]]:
+    """Run the leader's recipe with work that only a cancellation interrupts."""
+    placeholder = "await asyncio.sleep(1)  # Send invoices here."
+    assert recipe("leader").count(placeholder) == 1
+    work = f"""
+async def work():
+    try:
+        await asyncio.Event().wait()
+    except asyncio.CancelledError:
+        {request.param}
+"""
+    with start(
+        work + recipe("leader").replace(placeholder, "await work()"), server, tmp_path
+    ) as it:
+        watchdog = threading.Timer(LONG, it.kill)
+        watchdog.start()
+        yield it
+        watchdog.cancel()
+        it.kill()
+
+
+def test_a_deposed_leader_stops_and_queues_again(
+    leader: subprocess.Popen[str], server: ServerThread
+) -> None:
+    token = leads(leader)
+    leader.send_signal(signal.SIGSTOP)
+    with (
+        ticketing.sync.connect(server.url, secret=SECRET) as client,
+        client.acquire("invoices/leader", wait_timeout=LONG) as successor,
+    ):
+        leader.send_signal(signal.SIGCONT)
+        assert leader.stdout.readline() == "no longer leading\n"
+        wait_for_waiter(server)
+    assert leads(leader) > successor.token > token
+
+
+def test_sigterm_makes_a_leader_release_its_key_and_exit(
+    leader: subprocess.Popen[str], server: ServerThread
+) -> None:
+    leads(leader)
+    leader.terminate()
+    assert (leader.stdout.read(), leader.wait(LONG)) == ("", 0)
+    with ticketing.sync.connect(server.url, secret=SECRET) as client:
+        assert client.try_acquire("invoices/leader") is not None
+    assert not server.counters().tickets_ended.get("lease_over")
+
+
+def test_sigterm_during_a_loss_ends_the_program(
+    leader: subprocess.Popen[str], server: ServerThread
+) -> None:
+    leads(leader)
+    leader.send_signal(signal.SIGSTOP)
+    with (
+        ticketing.sync.connect(server.url, secret=SECRET) as client,
+        client.acquire("invoices/leader", wait_timeout=LONG),
+    ):
+        leader.terminate()
+        leader.send_signal(signal.SIGCONT)
+        assert leader.wait(LONG) == 0
 
 
 def test_a_standby_waits_in_turns(server: ServerThread, tmp_path: Path) -> None:
