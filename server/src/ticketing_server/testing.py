@@ -50,6 +50,7 @@ START_TIMEOUT_S = 60.0
 STOP_TIMEOUT_S = 30.0
 LEADER_TIMEOUT_S = 30.0
 _CLUSTER_ENV = {CLUSTER_SECRET_ENV: "cluster-secret-of-a-test-run-only"}
+_LISTEN_SETTINGS = ("listen", "listen-v3", "http-listen", "admin-listen")
 _Result = TypeVar("_Result")
 
 
@@ -160,7 +161,18 @@ class ServerThread(_TestServer):
         self._failure: BaseException | None = None
 
     def start(self) -> None:
-        """Start the server and wait until clients can connect. Re-raise any startup exception."""
+        """Start the server and wait until clients can connect. Re-raise any startup exception.
+
+        After `stop`, the server listens at the same addresses again. This has no effect if the
+        server is running.
+        """
+        if self._thread is not None and self._thread.is_alive():
+            return
+        for name in _LISTEN_SETTINGS:
+            if addresses := self.values(name):
+                self._flags[name] = ",".join(addresses)
+        self._started.clear()
+        self._failure = None
         self._thread = threading.Thread(target=self._main, name="ticketing-server", daemon=True)
         self._thread.start()
         if not self._started.wait(START_TIMEOUT_S):
@@ -246,14 +258,17 @@ class ServerProcess(_TestServer):
         super().__init__(secret, **settings)
         secrets = {SECRET_ENV: secret} if secret else {}
         self._env = {**clean_environment(), **secrets, **(env or {})}
-        self._folder = tempfile.TemporaryDirectory(prefix="ticketing-")
-        self._log_path = Path(self._folder.name, "log")
-        self._ready_path = Path(self._folder.name, "ready")
+        self._make_folder()
         self.process: subprocess.Popen[bytes] | None = None
         self.program = self.command()
         """The command that starts the server. Changes take effect at the next start."""
         self.arguments: list[str] = []
         """Additional command-line arguments. Changes take effect at the next start."""
+
+    def _make_folder(self) -> None:
+        self._folder = tempfile.TemporaryDirectory(prefix="ticketing-")
+        self._log_path = Path(self._folder.name, "log")
+        self._ready_path = Path(self._folder.name, "ready")
 
     @staticmethod
     def command() -> list[str]:
@@ -285,6 +300,8 @@ class ServerProcess(_TestServer):
 
     def begin(self) -> None:
         """Start the server without waiting for it to become ready."""
+        if not Path(self._folder.name).exists():  # `stop` deletes it.
+            self._make_folder()
         flags = {"ready-file": str(self._ready_path), **self._flags}
         # A server that was killed leaves its ready file behind.
         Path(flags["ready-file"]).unlink(missing_ok=True)
@@ -336,7 +353,7 @@ class ServerProcess(_TestServer):
     def terminate(self) -> int:
         """Shut the server down gracefully, and return its exit code.
 
-        The server can be restarted afterwards.
+        The server can be restarted afterwards. It then gets a new port, unless `listen` names one.
         """
         self.send_signal(signal.SIGTERM)
         return self.wait()

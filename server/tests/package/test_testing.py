@@ -21,6 +21,7 @@ from ticketing_server.settings.load import SettingsError
 from ticketing_server.testing import (
     ServerProcess,
     ServerThread,
+    free_ports,
     make_certificates,
 )
 
@@ -92,8 +93,42 @@ class TestThread:
         assert not stopping.is_alive()
         server.stop()
 
+    @pytest.mark.parametrize("durable", [False, True])
+    def test_starts_again_at_the_same_addresses(self, tmp_path: Path, durable: bool) -> None:
+        settings = {"data_dir": str(tmp_path / "data")} if durable else {}
+        with ServerThread(listen_v3="127.0.0.1:0", **settings) as server:
+            ready, address = server.ready, server.address
+            for key in (b"first", b"second"):
+                server.stop()
+                server.start()
+                with PlainClient(address) as client:
+                    client.hold(key)
+                assert server.ready == ready
+
+    def test_starts_after_a_start_that_failed(self) -> None:
+        listen = f"127.0.0.1:{free_ports(1)[0]}"
+        server = ServerThread(listen=listen)
+        with ServerThread(listen=listen), pytest.raises(BindError):
+            server.start()
+        with server, PlainClient(server.address) as client:
+            client.ping()
+
+    def test_a_second_start_leaves_it_running(self) -> None:
+        with ServerThread() as server, PlainClient(server.address) as client:
+            client.hold(b"key")
+            before = set(threading.enumerate())
+            server.start()
+            assert set(threading.enumerate()) <= before
+            assert server.counters().tickets == 1
+
 
 class TestProcess:
+    def test_starts_again_after_stop(self) -> None:
+        server = ServerProcess()
+        for _ in range(2):
+            with server, PlainClient(server.address) as client:
+                client.ping()
+
     def test_a_start_that_fails_shows_the_log(self) -> None:
         server = ServerProcess(keepalive="5")
         with pytest.raises(RuntimeError, match=r"code 2 during startup:\n.*--keepalive must be "):
