@@ -1,5 +1,6 @@
 /** The public client API. */
 
+import { captureContext, type InContext } from "./context.js";
 import {
   checkExclusive,
   type NamedKey,
@@ -105,7 +106,7 @@ export class Client implements ClientLike, Inspector {
     try {
       await ticket.release();
     } catch (error) {
-      this.#driver.warn(`${(error as Error).message}; the body's error is propagated`);
+      this.#driver.warnCaller(`${(error as Error).message}; the body's error is propagated`);
     }
   }
 
@@ -297,7 +298,8 @@ export function createClient(
   urlOrOptions: string | ClientOptions = {},
   further: ClientOptions = {},
 ): Client {
-  return new Client(driverFor(merged(urlOrOptions, further)));
+  // The socket will inherit the context of the first request, which callbacks must not see.
+  return new Client(driverFor(merged(urlOrOptions, further), captureContext()));
 }
 
 function merged<T extends ClientOptions>(urlOrOptions: string | T, further: T): T {
@@ -310,8 +312,9 @@ function merged<T extends ClientOptions>(urlOrOptions: string | T, further: T): 
   return { ...further, ...first };
 }
 
-function driverFor(options: ClientOptions): Driver {
+function driverFor(options: ClientOptions, inContext?: InContext): Driver {
   const target = targetOf(options);
   const settings = coreSettings(options, target);
-  return new Driver(settings, transportOf(target, options.tls), options.onEvent, options.logger);
+  const transport = transportOf(target, options.tls);
+  return new Driver(settings, transport, options.onEvent, options.logger, inContext);
 }

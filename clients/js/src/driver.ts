@@ -11,6 +11,7 @@ import type { Socket } from "node:net";
 import { debuglog } from "node:util";
 import { onAbort } from "./aborts.js";
 import { monotonicMs } from "./clock.js";
+import { type InContext, inCurrentContext } from "./context.js";
 import { ClientCore } from "./core/core.js";
 import { LAST_SLEEP_MS, NEVER } from "./core/deadlines.js";
 import type { Effect, LogLevel, Waiter } from "./core/effects.js";
@@ -118,10 +119,16 @@ export class Driver {
     private readonly transport: Transport,
     onEvent: ((event: TicketingEvent) => void) | undefined,
     logger: Logger | undefined,
+    private readonly inContext: InContext = inCurrentContext,
   ) {
     this.core = new ClientCore(settings);
     this.#logger = logger ?? DEFAULT_LOGGER;
-    this.#hook = onEvent && new EventHook(onEvent, (text) => this.warn(text));
+    this.#hook =
+      onEvent &&
+      new EventHook(
+        (event) => inContext(() => onEvent(event)),
+        (text) => this.warn(text),
+      );
   }
 
   /** Reads the clock for a call into the core, and tells the core if the timer is overdue. */
@@ -300,7 +307,7 @@ export class Driver {
         this.#connections.delete(effect.serial);
         break;
       case "ticket_ended":
-        for (const listener of effect.ticket.listeners.splice(0)) listener();
+        for (const listener of effect.ticket.listeners.splice(0)) this.inContext(listener);
         break;
       case "find_forgotten":
         collectSoon();
@@ -309,7 +316,7 @@ export class Driver {
         this.#hook?.enqueue(effect.event);
         break;
       case "log":
-        this.#log(effect.level, effect.text);
+        this.inContext(() => this.#log(effect.level, effect.text));
         break;
       case "closed":
         this.#isClosed = true;
@@ -322,6 +329,11 @@ export class Driver {
 
   /** Writes a warning to the program's logger. */
   warn(text: string): void {
+    this.inContext(() => this.#log("warn", text));
+  }
+
+  /** Writes a warning about the running call, in its caller's context. */
+  warnCaller(text: string): void {
     this.#log("warn", text);
   }
 

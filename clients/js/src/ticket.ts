@@ -209,7 +209,7 @@ export class Ticket implements TicketLike {
       await this.release();
     } catch (error) {
       if (error instanceof LostError) throw error;
-      this.#driver.warn(`${this} was not released: ${(error as Error).message}`);
+      this.#driver.warnCaller(`${this} was not released: ${(error as Error).message}`);
     }
   }
 
