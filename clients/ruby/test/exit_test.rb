@@ -105,6 +105,18 @@ module Ticketing
       assert_still_held
     end
 
+    def test_exit_in_a_block_frees_the_key_of_a_worker_that_skips_exit_handlers
+      assert_empty run_program(<<~RUBY)
+        worker = fork do
+          client.acquire(key, lease: 3600) { |ticket| puts ticket.token; exit }
+        ensure
+          exit!
+        end
+        Process.wait(worker)
+      RUBY
+      assert free?
+    end
+
     def test_an_exit_reconnects_to_release
       TestProxy.open do |proxy|
         run_program(CLEANING_WORKER, url: "ticketing://localhost:#{proxy.port}") do |_, output|

@@ -31,6 +31,26 @@ module Ticketing
       end
     end
 
+    def test_events_after_a_fork_do_not_have_the_fiber_storage_of_the_first_request
+      skip 'fiber storage needs Ruby 3.2' unless Fiber.respond_to?(:[])
+
+      IO.pipe do |reader, writer|
+        on_event = ->(_) { writer.puts(Fiber[:request]) }
+        client = Fiber.new(storage: { request: 'none' }) { connect(lazy: true, on_event:) }.resume
+        worker = fork do
+          Fiber[:request] = 'first'
+          client.ping
+          sleep TestServer::PATIENCE_S
+        ensure
+          exit!
+        end
+        assert_equal("none\n", with_timeout { reader.gets })
+      ensure
+        Process.kill(:KILL, worker) && Process.wait(worker) if worker
+        client&.close
+      end
+    end
+
     # REQ-HOST-APART
     def test_a_logger_may_use_the_client
       client = nil

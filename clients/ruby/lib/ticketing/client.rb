@@ -9,12 +9,15 @@ module Ticketing
   # removes its waiter or ticket as soon as it reaches the server. After a `fork`, the child's copy
   # acts as a new client with its own connection.
   class Client
+    include Summary::Yaml
+
     NO_KEY = Object.new.freeze
     private_constant :NO_KEY
 
     # @private
     def initialize(options)
       @options = options
+      @fiber_storage = Fiber.current.storage || {} if options.lazy && Fiber.method_defined?(:storage)
       @driver_lock = Mutex.new
       @driver = new_driver
       opened = options.lazy
@@ -165,10 +168,16 @@ module Ticketing
           raise ClosedError, 'the client is closed' if @closed
 
           @driver.close_inherited unless @driver.same_process?
-          @driver = new_driver(successor: true)
+          @driver = with_original_storage { new_driver(successor: true) }
         end
       end
       @driver
+    end
+
+    # Threads inherit fiber storage. In a forked worker, a lazy client's callbacks would otherwise see
+    # the storage of the first request.
+    def with_original_storage(&block)
+      @fiber_storage ? Fiber.new(blocking: true, storage: @fiber_storage, &block).resume : yield
     end
 
     # Starts a call that acquires a ticket. If a block (`body`) is given, holds the ticket while the

@@ -3,6 +3,14 @@
 module Ticketing
   # Describes real and fake tickets with values that JSON can hold.
   module Summary
+    # Makes `to_yaml` write the result of `as_json`. It would otherwise follow the instance variables,
+    # which lead to the secret.
+    module Yaml
+      def encode_with(coder)
+        coder.represent_map(nil, as_json)
+      end
+    end
+
     module_function
 
     def of_ticket(ticket)

@@ -11,6 +11,8 @@ module Ticketing
   # server was reachable), or if an operator or another client releases it. A paused process can't
   # detect the loss in time; use the fencing {#token} to guard against this.
   class Ticket
+    include Summary::Yaml
+
     # A finaliser that notifies the client when a Ticket is garbage-collected. It must not hold a
     # reference to the Ticket.
     Finalizer = Struct.new(:driver, :held) do
@@ -160,6 +162,14 @@ module Ticketing
     end
 
     private
+
+    # Ruby gives a copy the finalizer too, so collecting either object would stop the renewal.
+    # Instead, only the original has a finalizer, and its copies keep it alive.
+    def initialize_copy(original)
+      super
+      ObjectSpace.undefine_finalizer(self)
+      @original = original unless defined?(@original)
+    end
 
     def check_same_process
       return if @driver.same_process?

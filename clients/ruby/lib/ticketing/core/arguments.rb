@@ -134,11 +134,16 @@ module Ticketing
     # Validates a secret. The error message never includes the secret.
     def secret(text)
       data = text.is_a?(String) && text.b
-      raise InvalidArgumentError, "the secret must be a String (got #{text.class})" unless data
-      raise InvalidArgumentError, 'the secret contains a NUL or a line break' if data.match?(/[\0\r\n]/n)
+      refuse_secret("must be a String (got #{text.class})") unless data
+      refuse_secret('contains a NUL or a line break') if data.match?(/[\0\r\n]/n)
       return data if data.bytesize <= SECRET_BYTES_MAX
 
-      raise InvalidArgumentError, "the secret has #{data.bytesize} bytes: the limit is #{SECRET_BYTES_MAX}"
+      refuse_secret("has #{data.bytesize} bytes: the limit is #{SECRET_BYTES_MAX}")
+    end
+
+    # Error reporters can list the variables of the frame that raises, so that frame must not have the secret.
+    def refuse_secret(problem)
+      raise InvalidArgumentError, "the secret #{problem}"
     end
 
     # Returns untrusted text with every byte that is not printable ASCII replaced by `?`.
