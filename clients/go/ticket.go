@@ -14,7 +14,8 @@ import (
 //
 // Keep a reference to the ticket for as long as you need the lock, ideally by deferring
 // [Ticket.Release]. If a ticket becomes unreachable (no live variable refers to it), the client
-// stops renewing it and logs a warning. The ticket then expires at the end of its lease.
+// stops renewing it and logs a warning. The ticket then expires at the end of its lease. Keep the
+// pointer, because a copy of the struct doesn't count as a reference.
 //
 // A ticket is lost if its lease expires before it is extended (because the program stalled or no
 // server was reachable), or if an operator or another client releases it. A paused process can't
