@@ -185,13 +185,24 @@ fn authorities(file: &File) -> Result<Arc<RootCertStore>> {
 
 #[cfg(feature = "tls")]
 fn provider() -> Result<Arc<CryptoProvider>> {
-    Ok(Arc::new(rustls::crypto::ring::default_provider()))
+    // rustls deprecates ring for its lack of post-quantum key exchange. A program that needs such
+    // a key exchange can bring its own provider.
+    #[allow(deprecated)]
+    let mut provider = rustls::crypto::ring::default_provider();
+    // Only the first group gets a key share, and rustls 0.23.49 puts P-384 first. That group is
+    // slow, and ticketingd declines it, which costs a round trip. It stays in the list, because
+    // TLS 1.2 needs it for P-384 certificates.
+    provider
+        .kx_groups
+        .sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
+    Ok(Arc::new(provider))
 }
 
 /// Returns the provider that the program has installed, or else the one that its features select.
 #[cfg(not(feature = "tls"))]
 fn provider() -> Result<Arc<CryptoProvider>> {
     // Only the builders of rustls look at its features, and they panic if they can't choose.
+    #[allow(deprecated)]
     std::panic::catch_unwind(|| ClientConfig::builder().crypto_provider().clone()).map_err(|_| {
         Error::invalid(
             "rustls has no usable crypto provider: call CryptoProvider::install_default, or enable the feature `tls`",

@@ -6,10 +6,13 @@
 mod log;
 mod support;
 
+use rustls::server::Acceptor;
+use rustls::NamedGroup;
 use std::process::Command;
 use std::sync::mpsc;
 use support::{patience, Folder, Server};
 use ticketing::{Client, Kind, Tls};
+use tokio_rustls::LazyConfigAcceptor;
 
 fn openssl(arguments: &[&str]) {
     let run = Command::new("openssl")
@@ -320,5 +323,40 @@ async fn a_cancelled_connect_logs_the_untrusted_certificate() {
             break;
         }
         assert!(began.elapsed() < patience(), "{warning}");
+    }
+}
+
+/// Only the first group gets a key share. ticketingd declines P-384, which costs a round trip.
+#[tokio::test]
+async fn x25519_is_offered_first_unless_the_provider_is_the_programs() {
+    let authority = Authority::new();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let builder = Client::builder()
+        .url(format!("ticketings://{}", listener.local_addr().unwrap()))
+        .tls(Tls::new().ca_file(authority.cert()))
+        .connect_for(patience());
+    let accepting = async {
+        loop {
+            let (stream, _) = listener.accept().await.unwrap();
+            // On a slow machine, an attempt can time out before its ClientHello.
+            if let Ok(handshake) = LazyConfigAcceptor::new(Acceptor::default(), stream).await {
+                break handshake;
+            }
+        }
+    };
+    let handshake = tokio::select! {
+        ended = builder.connect() => panic!("{ended:?}"),
+        handshake = accepting => handshake,
+    };
+    let hello = handshake.client_hello();
+    let offered = hello.named_groups().expect("a list of groups");
+    if cfg!(feature = "tls") {
+        assert_eq!(offered[0], NamedGroup::X25519);
+        assert!(offered.contains(&NamedGroup::secp384r1), "{offered:?}");
+    } else {
+        #[allow(deprecated)]
+        let groups = rustls::crypto::ring::default_provider().kx_groups;
+        let names: Vec<_> = groups.iter().map(|group| group.name()).collect();
+        assert_eq!(offered, names);
     }
 }
