@@ -18,6 +18,7 @@ import ticketing
 from ticketing import InvalidArgumentError
 from ticketing._core import arguments
 from ticketing._core.urls import Endpoint, parse_address, parse_url
+from ticketing._host.hidden import Hidden
 from ticketing._options import Options, __version__
 from ticketing._tls import TlsOptions
 
@@ -219,7 +220,8 @@ def test_options_override_the_environment_and_the_defaults(monkeypatch: pytest.M
     assert settings.secret == b"env secret"
     assert settings.label == f"env name;python/{__version__}".encode()
     assert settings.old_label == f"env_name;python/{__version__}".encode()
-    settings = Options(url="ticketing://arg:1", secret=b"arg", name="arg").core_settings()
+    options = Options(url=Hidden("ticketing://arg:1"), secret=Hidden(b"arg"), name="arg")
+    settings = options.core_settings()
     assert settings.endpoints == (Endpoint("arg", 1),)
     assert settings.secret == b"arg"
     assert settings.label.startswith(b"arg;")

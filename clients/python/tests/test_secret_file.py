@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from ticketing import InvalidArgumentError, TlsOptions
+from ticketing._host.hidden import Hidden
 from ticketing._host.secret_file import InvalidSecretFile, first_secret
 from ticketing._options import Options
 
@@ -37,5 +38,5 @@ def test_a_huge_file_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 def test_error_reports_that_show_variables_show_no_secret() -> None:
     """REQ-ERROR-PASSWORD: some tools print the `repr` of every local variable."""
     tls = TlsOptions(key_password="hunter2")
-    options = Options(secret="hunter2", tls=tls)
+    options = Options(secret=Hidden("hunter2"), tls=tls)
     assert "hunter2" not in repr((tls, options, options.core_settings()))

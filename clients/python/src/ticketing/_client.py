@@ -7,14 +7,15 @@ import os
 import ssl
 import weakref
 from collections.abc import Callable, Generator, Iterable
+from contextvars import copy_context
 from types import TracebackType
 from typing import Any, Literal, NoReturn
 
 from ticketing._clock import now_ns
 from ticketing._core.arguments import Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
-from ticketing._core.settings import CoreSettings
 from ticketing._driver.loop import LoopDriver
+from ticketing._host.hidden import Hidden
 from ticketing._host.log import log
 from ticketing._inspection import Inspection, inspection_of
 from ticketing._options import Options
@@ -33,7 +34,7 @@ class Client:
 
     Use the client only from the event loop where you opened it. On any other loop, its methods
     raise RuntimeError. In threaded code, use `ticketing.sync`. After a fork, the client in the
-    child process gets a new identity and connects on first use.
+    child process gets a new identity and connects on first use. So does a copy of the client.
     """
 
     def __init__(self, options: Options) -> None:
@@ -42,8 +43,22 @@ class Client:
         self._settings = options.core_settings()
         self._driver: LoopDriver | None = None
         self._closed = False
-        self._has_failed = False
+        self._was_opened = False
         self._pid = os.getpid()
+        # A lazy client's first call belongs to some request, and later events don't.
+        self._context = copy_context() if options.lazy else None
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave the connection, its tickets and the context out of a copy."""
+        return self.__dict__ | {"_driver": None, "_context": None}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Give a copy its own identity, or the server would grant it the original's tickets."""
+        self._was_opened = False  # pickles of 0.8.0 lack it
+        self.__dict__.update(state)
+        self._settings = self._options.after_fork(self._settings)
+        self._pid = os.getpid()
+        self._context = copy_context() if self._options.lazy else None
 
     # Opening and closing
 
@@ -73,9 +88,9 @@ class Client:
     async def _open(self) -> Client:
         if self._options.lazy:
             return self
-        if self._driver is not None or self._has_failed:
+        if self._was_opened:
             raise ClosedError("a client can only be opened once")
-        driver = self._start_driver(self._settings)
+        driver = self._start_driver()
         opened = driver.loop.create_future()
         driver.core.open(opened, now_ns())
         driver.after_call(opened)
@@ -115,23 +130,24 @@ class Client:
         if driver is None or not driver.in_its_process:
             if self._closed:
                 raise ClosedError("the client is closed")
-            if driver is None and not (self._options.lazy or self._has_failed):
+            if not (self._options.lazy or self._was_opened):
                 raise ClosedError("the client is not open yet: use `async with`, or await it")
-            settings = self._settings
-            if os.getpid() != self._pid or self._has_failed:
-                settings = self._options.after_fork(settings)
-            driver = self._start_driver(settings)
+            driver = self._start_driver()
         driver.check_loop()
         return driver
 
-    def _start_driver(self, settings: CoreSettings) -> LoopDriver:
-        driver = self._driver = LoopDriver(settings, self._tls, self._options.on_event)
+    def _start_driver(self) -> LoopDriver:
+        settings = self._settings
+        if os.getpid() != self._pid or self._was_opened:
+            settings = self._options.after_fork(settings)
+        driver = LoopDriver(settings, self._tls, self._options.on_event, self._context)
+        self._driver = driver
+        self._was_opened = True
         driver.on_out_of_memory = weakref.WeakMethod(self._start_afresh)
         return driver
 
     def _start_afresh(self) -> None:
         """Make the next call start a new driver, with a new identity."""
-        self._has_failed = True
         self._driver = None
 
     def __del__(self) -> None:
@@ -347,24 +363,24 @@ def connect(
     `connect_for`, a failure is reported within seconds. If you cancel the call that opens the
     client, no connection remains open.
     """
-    return Client(
-        Options(
-            url=url,
-            secret=secret,
-            name=name,
-            key_prefix=key_prefix,
-            lease=lease,
-            wait_timeout=wait_timeout,
-            auto_extend=auto_extend,
-            tls=tls,
-            fingerprint=fingerprint,
-            connect_for=connect_for,
-            reply_timeout=reply_timeout,
-            release_on_close=release_on_close,
-            on_event=on_event,
-            client_id=client_id,
-            seed=seed,
-            label=label,
-            lazy=lazy,
-        )
+    options = Options(
+        url=Hidden(url),
+        secret=Hidden(secret),
+        name=name,
+        key_prefix=key_prefix,
+        lease=lease,
+        wait_timeout=wait_timeout,
+        auto_extend=auto_extend,
+        tls=tls,
+        fingerprint=fingerprint,
+        connect_for=connect_for,
+        reply_timeout=reply_timeout,
+        release_on_close=release_on_close,
+        on_event=on_event,
+        client_id=client_id,
+        seed=seed,
+        label=label,
+        lazy=lazy,
     )
+    del url, secret  # error reports show this frame's variables
+    return Client(options)

@@ -13,6 +13,7 @@ from ticketing._core.keys import Key
 from ticketing._core.settings import CoreSettings
 from ticketing._core.urls import DEFAULT_TARGET, Target, parse_url
 from ticketing._host.environment import variable
+from ticketing._host.hidden import Hidden, HiddenBytes, hiding_variables
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 
@@ -34,8 +35,9 @@ __version__ = "0.8.0"
 class Options(NamedTuple):
     """The client options, as passed to `connect`."""
 
-    url: str | None = None
-    secret: str | bytes | None = None
+    url: Hidden[str | None] = Hidden(None)
+    """Hidden because a mistaken URL may contain a password."""
+    secret: Hidden[str | bytes | None] = Hidden(None)
     name: str | None = None
     key_prefix: Key = ""
     lease: Duration | None = None
@@ -67,9 +69,10 @@ class Options(NamedTuple):
         The URL is taken from the `url` option if it is set, and otherwise from TICKETING_URL. If
         neither is set, the default URL is used.
         """
-        url = self.url if self.url is not None else variable("TICKETING_URL")
+        url = self.url.value if self.url.value is not None else variable("TICKETING_URL")
         return DEFAULT_TARGET if url is None else parse_url(url)
 
+    @hiding_variables()
     def transport(self) -> "Tls | None":
         """Return the TLS settings, if any. Raise InvalidArgumentError if they are invalid."""
         if self.target().tls:
@@ -87,6 +90,7 @@ class Options(NamedTuple):
             client_id=_random_id(), seed=os.urandom(16), label=label, old_label=old_label
         )
 
+    @hiding_variables()
     def core_settings(self) -> CoreSettings:
         """Validate the options and return the core settings.
 
@@ -116,7 +120,7 @@ class Options(NamedTuple):
             seed=os.urandom(16) if self.seed is None else self._checked_seed(),
             label=label,
             old_label=old_label,
-            secret=secret,
+            secret=HiddenBytes(secret),
             secret_file=secret_file,
             secret_source=secret_source,
             fingerprint=self._fingerprint(),
@@ -135,9 +139,9 @@ class Options(NamedTuple):
 
     def _secret(self) -> tuple[bytes, str, str]:
         """Return the secret, its file if that can be read again, and its source for errors."""
-        if self.secret is not None:
+        if self.secret.value is not None:
             source = "the option `secret`, not from TICKETING_SECRET or a file"
-            return arguments.check_secret(self.secret), "", source
+            return arguments.check_secret(self.secret.value), "", source
         path = variable("TICKETING_SECRET_FILE")
         if secret := os.environ.get("TICKETING_SECRET"):
             hidden = ", which overrides TICKETING_SECRET_FILE" if path else ""

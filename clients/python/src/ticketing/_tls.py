@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from ticketing._host.environment import unexpanded_hint, variable
+from ticketing._host.hidden import hiding_variables
 from ticketing.errors import InvalidArgumentError
 
 _READ_BYTES = 32 * 1024
@@ -45,6 +46,7 @@ class TlsOptions:
     key_password: str | None = field(default=None, repr=False)
     server_name: str | None = None
 
+    @hiding_variables()
     def context(self) -> ssl.SSLContext:
         """Return an SSL context. Raise InvalidArgumentError if a file is missing or invalid."""
         contents = _read_files(self)

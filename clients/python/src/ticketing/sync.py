@@ -28,6 +28,7 @@ from ticketing._core.arguments import FOREVER, Duration, Forever, check_exclusiv
 from ticketing._core.keys import Key as Key
 from ticketing._driver.base import Driver
 from ticketing._driver.runner import Runner, Start, Submission, Undo
+from ticketing._host.hidden import Hidden
 from ticketing._host.on_demand import ModuleOnDemand, on_demand
 from ticketing._host.threads import current_owner
 from ticketing._options import Options
@@ -106,7 +107,7 @@ class Client:
     """A client for a server or a cluster. Create it with `connect`. Thread-safe.
 
     Any number of threads can share the client's single connection. After a fork, the client in the
-    child process gets a new identity and connects on first use.
+    child process gets a new identity and connects on first use. So does a copy of the client.
     """
 
     def __init__(self, options: Options) -> None:
@@ -128,6 +129,16 @@ class Client:
         except BaseException:
             self.close()
             raise
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave the connection and its tickets out of a copy."""
+        return self.__dict__ | {"_runners": {}, "_finalizer": None}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """Give a copy its own identity, or the server would grant it the original's tickets."""
+        self.__dict__.update(state)
+        self._settings = self._options.after_fork(self._settings)
+        self._pid = os.getpid()
 
     def _runner_here(self) -> Runner:
         """Return this process's runner. A lazy client or a forked child creates it on first use."""
@@ -375,24 +386,24 @@ def connect(
     `connect_for`, a failure is reported within seconds. With `lazy=True`, this function doesn't
     connect; the first call does.
     """
-    return Client(
-        Options(
-            url=url,
-            secret=secret,
-            name=name,
-            key_prefix=key_prefix,
-            lease=lease,
-            wait_timeout=wait_timeout,
-            auto_extend=auto_extend,
-            tls=tls,
-            fingerprint=fingerprint,
-            connect_for=connect_for,
-            reply_timeout=reply_timeout,
-            release_on_close=release_on_close,
-            on_event=on_event,
-            client_id=client_id,
-            seed=seed,
-            label=label,
-            lazy=lazy,
-        )
+    options = Options(
+        url=Hidden(url),
+        secret=Hidden(secret),
+        name=name,
+        key_prefix=key_prefix,
+        lease=lease,
+        wait_timeout=wait_timeout,
+        auto_extend=auto_extend,
+        tls=tls,
+        fingerprint=fingerprint,
+        connect_for=connect_for,
+        reply_timeout=reply_timeout,
+        release_on_close=release_on_close,
+        on_event=on_event,
+        client_id=client_id,
+        seed=seed,
+        label=label,
+        lazy=lazy,
     )
+    del url, secret  # error reports show this frame's variables
+    return Client(options)

@@ -24,6 +24,7 @@ from ticketing._contention.revoke import revoke
 from ticketing._core.arguments import FOREVER, format_reference, wire_prefix
 from ticketing._core.durations import seconds_of
 from ticketing._host.environment import variable
+from ticketing._host.hidden import Hidden
 from ticketing._options import Options
 from ticketing._tls import TlsOptions
 from ticketing._wire import constants_gen as c
@@ -70,8 +71,8 @@ def _client_options(member_id: bytes | str, url: SplitResult, given: dict[str, A
     tls = {name: given[name] for name in _TLS if name in given}
     member = member_id.decode(errors="replace") if isinstance(member_id, bytes) else str(member_id)
     return Options(
-        url=f"{url.scheme}://{url.netloc}{url.path}",
-        secret=given.get("secret"),
+        url=Hidden(f"{url.scheme}://{url.netloc}{url.path}"),
+        secret=Hidden(given.get("secret")),
         name=variable("TICKETING_NAME") or member,
         key_prefix=given.get("key_prefix", ""),
         tls=TlsOptions(**tls) if tls else None,

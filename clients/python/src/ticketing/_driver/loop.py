@@ -13,6 +13,7 @@ import sys
 import weakref
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
+from contextvars import Context
 from typing import TYPE_CHECKING, Any, cast
 
 from ticketing._clock import now_ns
@@ -136,12 +137,20 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
 class LoopDriver(Driver):
     """The driver of the asyncio client."""
 
-    def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
+    def __init__(
+        self,
+        settings: CoreSettings,
+        tls: Tls | None,
+        on_event: OnEvent | None,
+        context: Context | None,
+    ) -> None:
         self.loop = asyncio.get_running_loop()
         self._loop_shares = any(cls.__module__ in _SHARING_LOOPS for cls in type(self.loop).__mro__)
         self._forked = False
         self._is_stalling = False
         self._on_event = on_event
+        self._context = context
+        """The context for events and log lines, or None for that of whatever causes them."""
         self._connections: dict[int, LoopConnection] = {}
         """The connections by serial number, including those that are being opened or closed."""
         self._connecting: dict[int, asyncio.Task[None]] = {}
@@ -285,15 +294,23 @@ class LoopDriver(Driver):
 
     def _ticket_ended(self, effect: TicketEnded) -> None:
         for listener in effect.ticket.listeners:
-            self.loop.call_soon(listener)
+            self.loop.call_soon(listener, context=self._callback_context())
         effect.ticket.listeners.clear()
 
     def _notify(self, effect: Notify) -> None:
         if self._on_event is not None:
-            self.loop.call_soon(call_hook, self._on_event, effect.event)
+            context = self._callback_context()
+            self.loop.call_soon(call_hook, self._on_event, effect.event, context=context)
 
     def log(self, level: str, text: str) -> None:
-        log(level, text)
+        if (context := self._callback_context()) is None:
+            log(level, text)
+        else:
+            context.run(log, level, text)
+
+    def _callback_context(self) -> Context | None:
+        """Return a copy, so that one callback's changes don't reach the next."""
+        return None if self._context is None else self._context.copy()
 
     def _closed(self, effect: Closed) -> None:
         super()._closed(effect)

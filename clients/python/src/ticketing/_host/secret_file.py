@@ -7,6 +7,7 @@ import os
 import re
 
 from ticketing._host.environment import unexpanded_hint
+from ticketing._host.hidden import HiddenBytes
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 
@@ -63,7 +64,7 @@ def read_secret(path: str) -> bytes:
     if len(data) > _FILE_BYTES_MAX:
         raise InvalidArgumentError(f"TICKETING_SECRET_FILE {path!r}: it is larger than 1 MiB")
     try:
-        return first_secret(data)
+        return HiddenBytes(first_secret(data))
     except InvalidSecretFile as error:
         raise InvalidArgumentError(f"TICKETING_SECRET_FILE {path!r}: {error}") from None
 

@@ -1,0 +1,122 @@
+"""Tests that a copy of a client is a separate client. Two with one identity would share tickets."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import gc
+import inspect
+import os
+import pickle
+from pathlib import Path
+
+import pytest
+import ticketing
+from conftest import LONG
+from programs import run_program
+from ticketing_server.testing import ServerThread
+
+APIS = {"asyncio": ticketing, "sync": ticketing.sync}
+
+
+def through_pickle(client):
+    return pickle.loads(pickle.dumps(client))
+
+
+each_api = pytest.mark.parametrize("api", APIS)
+each_way = pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy, through_pickle])
+
+
+def run(coroutine):
+    asyncio.run(asyncio.wait_for(coroutine, LONG))
+
+
+async def result(value):
+    """Return the result of a call to either kind of client."""
+    return await value if inspect.isawaitable(value) else value
+
+
+async def check_separate(first, second):
+    try:
+        ticket = await result(first.try_acquire("k"))
+        assert await result(second.try_acquire("k")) is None
+        await result(second.close())
+        await result(ticket.extend())
+    finally:
+        await result(first.close())
+        await result(second.close())
+
+
+@each_api
+@each_way
+@pytest.mark.parametrize("identity", [{}, {"client_id": 7, "seed": bytes(16)}])
+def test_a_copy_of_an_unused_client_is_separate(api, duplicate, identity):
+    with ServerThread() as server:
+        client = APIS[api].connect(server.url, lazy=True, **identity)
+        run(check_separate(client, duplicate(client)))
+
+
+@each_way
+def test_a_copy_of_an_unopened_client_can_be_opened(server, duplicate):
+    async def main():
+        client = ticketing.connect(server.url)
+        second = duplicate(client)
+        await check_separate(await client, await second)
+
+    run(main())
+
+
+@each_api
+@each_way
+@pytest.mark.parametrize("lazy", [False, True])
+def test_a_copy_of_a_used_client_leaves_its_tickets_alone(server, api, duplicate, lazy):
+    async def main():
+        client = await result(APIS[api].connect(server.url, lazy=lazy))
+        ticket = await result(client.acquire("earlier", wait_timeout=0))
+        duplicate(client)
+        gc.collect()
+        await result(ticket.extend())
+        await check_separate(client, duplicate(client))
+
+    run(main())
+
+
+@each_api
+@each_way
+def test_a_copy_of_a_closed_client_is_closed(server, api, duplicate):
+    async def main():
+        client = await result(APIS[api].connect(server.url))
+        await result(client.close())
+        with pytest.raises(ticketing.ClosedError, match="is closed"):
+            await result(duplicate(client).ping())
+
+    run(main())
+
+
+@each_api
+def test_a_released_pickle_gives_a_separate_client_each_time(api):
+    """The files use the text protocol, so their port and process id can be replaced."""
+    data = (Path(__file__).parent / "pickles" / f"{api}-0.8.0.pickle").read_bytes()
+    with ServerThread("secret-of-a-pickled-client") as server:
+        data = data.replace(b"I54321\n", b"I%d\n" % server.address[1])
+        data = data.replace(b"I1234567\n", b"I%d\n" % os.getpid())
+        run(check_separate(pickle.loads(data), pickle.loads(data)))
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+def test_a_client_that_is_opened_after_a_fork_is_separate():
+    """REQ-FORK-NEW: the parent has only created the client."""
+    program = """
+        import asyncio, os, ticketing
+        client = ticketing.connect(lease=3600)
+        async def main():
+            await client
+            ticket = await client.try_acquire("k")
+            print(ticket is not None, flush=True)
+            os._exit(0)
+        if os.fork():
+            os.wait()
+        asyncio.run(main())
+    """
+    with ServerThread() as server:
+        assert run_program(program, server.url).stdout.split() == ["True", "False"]
