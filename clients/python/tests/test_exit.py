@@ -5,11 +5,14 @@ from __future__ import annotations
 import os
 import queue
 import socket
+import threading
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
 import ticketing.sync
 from codec import decode, encode
+from conftest import LONG
 from programs import run_program
 from scripted import ScriptedServer, read_frame, welcome
 from ticketing_server.testing import ServerThread
@@ -113,6 +116,7 @@ def test_clearing_the_exit_handlers_releases_nothing(server: ServerThread) -> No
 
 LEAVING = {
     "sync": """
+        ticketing._sync_ticket._EXIT_WAIT_S = 0  # leaves the release to the exit handler
         client = connect()
         try:
             with client.acquire("k", lease=3600):
@@ -189,3 +193,58 @@ def test_an_exit_releases_a_dropped_ticket(program: str) -> None:
     with ServerThread() as server:
         run_program(program, server.url, prelude=PRELUDE)
         assert held(server, "dropped") == []
+
+
+WORKERS = {
+    "sync": """
+        def work(key):
+            with client.acquire(key):
+                sys.exit()
+    """,
+    "asyncio": """
+        import asyncio
+        client = ticketing.connect(lazy=True, lease=3600)
+        async def main(key):
+            async with client.acquire(key):
+                sys.exit()
+        def work(key):
+            asyncio.run(main(key))
+    """,
+}
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.parametrize("api", WORKERS)
+def test_a_forked_worker_that_exits_in_a_block_frees_its_key(
+    server: ServerThread, api: str
+) -> None:
+    """REQ-SHUT-EXIT: `multiprocessing` ends the worker without exit handlers."""
+    keys = [str(number) for number in range(20)]
+    program = f"""
+        import multiprocessing
+        ticketing._sync_ticket._EXIT_WAIT_S = LONG  # the machine may be busy
+        client = connect(lazy=True, lease=3600)
+        {WORKERS[api]}
+        for key in {keys}:
+            worker = multiprocessing.get_context("fork").Process(target=work, args=[key])
+            worker.start()
+            worker.join()
+            assert worker.exitcode == 0
+    """
+    run_program(program, server.url, prelude=PRELUDE)
+    assert held(server, *keys) == []
+
+
+def test_an_exit_leaves_its_block_without_a_server(server: ServerThread) -> None:
+    with ticketing.sync.connect(server.url, lease=3600, reply_timeout=3600) as client:
+        ticket = client.acquire("k")
+        server.stop()
+
+        def leave() -> None:
+            with suppress(SystemExit), ticket:
+                raise SystemExit
+
+        leaving = threading.Thread(target=leave)
+        leaving.start()
+        leaving.join(LONG)
+        assert not leaving.is_alive()

@@ -17,6 +17,9 @@ from ticketing._host.threads import Owner, current_owner
 from ticketing._ticket_facts import TicketFacts
 from ticketing.errors import ClosedError, LostReason, TicketingError
 
+_EXIT_WAIT_S = 0.25
+"""How long `sys.exit` waits for a release. A forked worker has no exit handler to deliver it."""
+
 
 class _Scope:
     """A callable that acts as a ticket's `__exit__` method for a single `with` statement."""
@@ -91,10 +94,14 @@ class Ticket(TicketFacts):
             self._release(None)
         except TicketingError:
             raise
-        except BaseException:  # the interrupt may have come before the release was queued
-            with contextlib.suppress(TicketingError):
-                self._release(0)
+        except BaseException as interrupt:  # it may have come before the release was queued
+            self._release_after(interrupt)
             raise
+
+    def _release_after(self, interrupt: BaseException) -> None:
+        """Release the ticket without holding up a program that was interrupted."""
+        with contextlib.suppress(TicketingError):
+            self._release(_EXIT_WAIT_S if isinstance(interrupt, SystemExit) else 0)
 
     def _release(self, seconds: float | None) -> None:
         self._check_process()
@@ -194,7 +201,8 @@ class Ticket(TicketFacts):
         self._held.owner = current_owner()
         return self
 
-    __exit__ = _ScopeMaker()
+    # Without the annotation, Pyright wouldn't accept a descriptor as a protocol's method.
+    __exit__: Callable[..., None] = _ScopeMaker()  # type: ignore[assignment]
 
     def _queue_release(self) -> None:
         """Ask the background thread to release the ticket if it is still held.
@@ -220,6 +228,5 @@ class Ticket(TicketFacts):
                 self.release()
             except TicketingError as error:
                 log("warning", f"{error}; the body's error is propagated")
-        elif self._driver.in_its_process:  # after an interrupt, nothing may delay the program
-            with contextlib.suppress(TicketingError):
-                self._release(0)
+        elif self._driver.in_its_process:
+            self._release_after(exc)
