@@ -89,3 +89,16 @@ __all__ = [
     "monotonic",
     "sync",
 ]
+
+
+def _imports_for_bundlers() -> None:
+    """Show Nuitka the modules that are imported on demand. Nothing calls this function."""
+    from ticketing import (  # noqa: F401
+        _client,
+        _inspection,
+        _interfaces,
+        _ticket,
+        _tls,
+        events,
+        sync,
+    )

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Coroutine, Generator
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from ticketing._clock import now_ns
 from ticketing._core.arguments import Duration
@@ -207,14 +207,25 @@ class Acquisition(Coroutine[Any, Any, Ticket], AbstractAsyncContextManager[Ticke
         self._ticket = await self._coroutine
         return self._ticket._enter()
 
-    def __aexit__(
-        self,
-        exc_type: type[BaseException] | None,
-        exc: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> Coroutine[Any, Any, None]:
-        assert self._ticket is not None
-        return self._ticket.__aexit__(exc_type, exc, traceback)
+    if TYPE_CHECKING:  # Pyright requires `async def`, which would cost each block a coroutine
+
+        async def __aexit__(
+            self,
+            exc_type: type[BaseException] | None,
+            exc: BaseException | None,
+            traceback: TracebackType | None,
+        ) -> None: ...
+
+    else:
+
+        def __aexit__(
+            self,
+            exc_type: type[BaseException] | None,
+            exc: BaseException | None,
+            traceback: TracebackType | None,
+        ) -> Coroutine[Any, Any, None]:
+            assert self._ticket is not None
+            return self._ticket.__aexit__(exc_type, exc, traceback)
 
     def __enter__(self) -> NoReturn:
         self._coroutine.close()
