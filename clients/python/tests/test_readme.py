@@ -100,6 +100,11 @@ def test_the_example_of_try_acquire_holds_its_key(server: ServerThread) -> None:
     assert holders == [1, 0]
 
 
+def test_the_example_of_an_outage_passes() -> None:
+    (code,) = re.findall(r"```python\n(import pytest.*?)```", README, re.DOTALL)
+    exec(code, {})
+
+
 def test_the_example_turns_an_event_into_json() -> None:
     (code,) = re.findall(r"`(json\.dumps.*?)`", README)
     event = ticketing.events.Lost(("a", b"\xff"), 7, ticketing.LostReason.EXPIRED)
