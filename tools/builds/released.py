@@ -17,6 +17,7 @@ COMMITS = (
     "40144d1b",
     "62287ab7",
     "6e442c07",
+    "ff24fa34",
 )
 """The released commits, oldest first."""
 

@@ -28,7 +28,7 @@ from typing import Any
 
 import ticketing.sync
 from ticketing_server.admin.cli.command import main as run_admin
-from ticketing_server.testing import ClusterProcesses, ServerProcess
+from ticketing_server.testing import ClusterProcesses, ServerProcess, start_together
 
 from tools.builds.environments import ROOT
 from tools.release import names as released_names
@@ -50,8 +50,11 @@ BY_TICKETINGD = (
     "40144d1b-ticketingd",
     "62287ab7-ticketingd",
     "6e442c07-ticketingd",
+    "ff24fa34-ticketingd",
 )
 """The folders that a release's `ticketingd` wrote. They have no names."""
+WITHOUT_CONFLICT = (*WITHOUT_STOP_FILES, "0985f19c", "e37a5199", "40144d1b", "62287ab7", "6e442c07")
+"""The releases that never write `stopped-conflict`."""
 PAUSE_S = 6 * 3_600
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
 
@@ -221,6 +224,52 @@ def run_beside_copy(cluster: ClusterProcesses, copy: Path, settings: dict[str, A
         assert second.wait() == 4
 
 
+def conflict(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> dict[str, Any]:
+    """Make slot 0 of the cluster in `old` stop, because its leader lacks a committed grant."""
+    work = shutil.copytree(old, old.with_name("set-back"))
+    with closing(ClusterProcesses(work, **settings)) as cluster:
+
+        def term_of_leader() -> int:
+            page = cluster.nodes[cluster.leader()].get("/status")
+            return int(json.loads(page)["node"]["term"])
+
+        healthy, *others = cluster.nodes
+        start_together(cluster.nodes[:2])
+        leader = cluster.nodes[cluster.leader()]
+        holder = ticketing.sync.connect(cluster.url, secret=secret_of(commit), name="holder")
+        # This history must outgrow whatever the other nodes write in the same term.
+        for _ in range(100):
+            holder.acquire("released before the conflict").release()
+        ticket = holder.acquire("before the conflict", lease=LEASE_S)
+        stored = contents(leader, commit) | {"last_token": ticket.token}
+        while applied(healthy) < applied(leader):
+            time.sleep(0.05)
+        term = term_of_leader()
+
+        cluster.pause(0)
+        cluster.kill(1)
+        cluster.wipe(1)
+        shutil.copytree(old / "1", work / "1")
+        start_together(others)
+        # Entries of the same term look alike, and a leader probes with its predecessor's last one.
+        previous_term = 0
+        while previous_term <= term:
+            previous_term = term_of_leader()
+            for node in others:
+                node.kill()
+            start_together(others)
+        cluster.resume(0)
+        assert healthy.wait() == 4
+    assert (work / "0/stopped-conflict").exists()
+    shutil.copytree(work / "0", folder / "0")
+    return stored
+
+
+def applied(node: ServerProcess) -> int:
+    """Return the index of the last entry that a node has applied."""
+    return int(json.loads(node.get("/status"))["node"]["applied"])
+
+
 def set_aside(work: Path, tool: Sequence[str]) -> None:
     """Set the durable server's files aside, and restore the backup in their place."""
     data = f"--data-dir={shutil.copytree(work / 'durable', work / 'set-aside')}"
@@ -278,6 +327,9 @@ def main(work: Path, commit: str, program: str = "") -> None:
         in_python = [sys.executable, "-m", "ticketing_server.admin"]
         set_aside(work, [program, "admin"] if program else in_python)
         pack(work / "set-aside", fixtures)
+    if commit not in WITHOUT_CONFLICT:
+        expected["conflict"] = conflict(commit, work / "cluster", work / "conflict", settings)
+        pack(work / "conflict", fixtures)
     (fixtures / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
 
 

@@ -37,6 +37,7 @@ RELEASED_DIGESTS = (
     "601627aa91713d4f",
     "d2f6f33a7ad1c400",
     "b0e32f209e6b4f07",
+    "c3d5b2e9b0eefdb3",
 )
 """The digests of the released specs, oldest first. A client from elsewhere may report any."""
 _REQUIRED = {"language", "runs_on", "probe", "command", "features", "hint"}

@@ -28,6 +28,7 @@ from tools.release.fixtures import (
     SECRETS,
     SETTINGS,
     STOP_FILES,
+    WITHOUT_CONFLICT,
     WITHOUT_SET_ASIDE,
     WITHOUT_SHARING,
     WITHOUT_STOP_FILES,
@@ -44,6 +45,7 @@ EXPECTED = {
 }
 WITH_SUCCESSION = [commit for commit in WRITERS if commit not in WITHOUT_SUCCESSION]
 WITH_STOP_FILES = [commit for commit in WRITERS if commit not in WITHOUT_STOP_FILES]
+WITH_CONFLICT = [it for it in WRITERS if it.removesuffix("-ticketingd") not in WITHOUT_CONFLICT]
 
 
 @pytest.fixture(params=WRITERS)
@@ -169,6 +171,24 @@ def test_stopped_nodes_stay_stopped_until_they_are_recovered(
                 assert client.try_acquire("注文/42") is None
                 assert client.try_acquire("a new key") is not None
             node.kill()
+
+
+@pytest.mark.parametrize("commit", WITH_CONFLICT)
+def test_a_node_whose_leader_lacked_entries_says_so_and_is_recovered_whole(
+    program: list[str], tool: Tool, commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "conflict", tmp_path, 1)
+    folder = tmp_path / "0"
+    assert (folder / "stopped-conflict").exists()
+    with Cluster(program, tmp_path, **settings) as cluster:
+        node = cluster.nodes[0]
+        node.begin()
+        assert node.wait() == 4
+        assert "the leader lacks log entries" in node.log
+        assert tool.run(["recover", f"--data-dir={folder}", "--restart-grace=0", "--yes"]) == 0
+        assert not (folder / "stopped-conflict").exists()
+        node.start()
+        expect(commit, "conflict", node.url, lambda: node)
 
 
 @pytest.mark.parametrize("commit", [it for it in WRITERS if it not in WITHOUT_SET_ASIDE])
