@@ -1,153 +1,27 @@
-"""Runs the ORM examples of the fencing and Sidekiq pages, after a read like that of a 404 check."""
+"""Runs the ORM examples of the fencing and Sidekiq pages on PostgreSQL."""
 
 import shutil
 import subprocess
 import sys
-from textwrap import indent
 
 import pytest
 import ticketing.sync
 import two_debits
-from bank import page_recipe
+from orm_programs import PROGRAMS, RUBY
 from orm_situations import POOL_SIZE, SITUATIONS, Example
 from pair import PATIENCE_S
-from python_apps import blocks, edited
+from python_apps import edited
 from ticketing_server.driver.environment import clean_environment
-from two_debits import BOTH_DEBITS, DJANGO_MODEL, NO_DEBIT, ONE_DEBIT, SQLALCHEMY_MODEL
+from two_debits import BOTH_DEBITS, NO_DEBIT, ONE_DEBIT
 
 from tools.builds.environments import ROOT
 
 account, database = two_debits.account, two_debits.database
 pytestmark = pytest.mark.xdist_group("orms")
 
-PAGE = page_recipe()
-(DEBIT_JOB,) = (code for code in blocks("sidekiq", "ruby") if "class DebitJob" in code)
-# Each program has the functions at_once, in_transaction and own_test.
-PYTHON = """
-import unittest
-from concurrent.futures import ThreadPoolExecutor
-import ticketing.sync
-from ticketing.testing import FakeSyncClient
-
-locks, account_id, amount = ticketing.sync.connect(), 42, 10
-
-def at_once(callers):
-    with ThreadPoolExecutor(callers) as threads:
-        list(threads.map(lambda _: request(), range(callers)))
-"""
-SQLALCHEMY = f"""{PYTHON}{SQLALCHEMY_MODEL}
-from sqlalchemy import create_engine, select, update
-
-engine = create_engine("postgresql+psycopg://", pool_size={POOL_SIZE}, max_overflow=0)
-sessions = orm.sessionmaker(engine, expire_on_commit=False)
-
-def debit(session, locks=locks):
-    earlier = session.get(Account, 42)
-{indent(PAGE["sqlalchemy"], "    ")}
-
-def request():
-    with sessions() as session:
-        debit(session)
-
-def in_transaction():
-    with sessions.begin() as session:
-        debit(session)
-
-def own_test():
-    with engine.connect() as connection:
-        connection.begin()
-        session = sessions(bind=connection, join_transaction_mode="create_savepoint")
-        debit(session, FakeSyncClient())
-        assert session.scalar(select(Account.balance)) == 90
-"""
-# Like a replica that lags, the second connection doesn't see the claim.
-DJANGO = f"""{PYTHON}
-import django, django.test
-from django.conf import settings
-from django.db import connection, transaction
-
-class Router:
-    def db_for_read(self, model, **hints): return "replica"
-    def db_for_write(self, model, **hints): return "default"
-
-database = dict(ENGINE="django.db.backends.postgresql", NAME="postgres")
-settings.configure(DATABASES=dict(default=database, replica=database), DATABASE_ROUTERS=[])
-django.setup()
-{DJANGO_MODEL}
-def debit(locks=locks):
-    earlier = Account.objects.get(id=42)
-{indent(PAGE["django"], "    ")}
-
-def request():
-    debit()
-    django.db.close_old_connections()
-
-in_transaction = transaction.atomic(debit)
-own_test = unittest.main
-
-class DebitTest(django.test.TestCase):
-    def test_debit(self):
-        debit(FakeSyncClient())
-        assert Account.objects.get().balance == 90
-"""
-RUBY = f"""
-require "active_record"
-require "ticketing"
-require "ticketing/testing"
-
-ActiveRecord::Base.establish_connection("postgresql:///postgres?pool={POOL_SIZE}")
-class Account < ActiveRecord::Base; end
-Lock = Struct.new(:client).new(Ticketing.connect)
-
-def request
-  Account.connection.enable_query_cache!
-  debit(Account.find(42))
-end
-
-def at_once(callers)
-  Array.new(callers) do
-    Thread.new do
-      request
-      ActiveRecord::Base.connection_pool.release_connection
-    end
-  end.each(&:join)
-end
-
-def in_transaction = Account.transaction {{ request }}
-
-def own_test
-  require "active_record/fixtures"
-  require "minitest"
-  Lock.client = Ticketing::Testing::FakeClient.new
-  result = Class.new(ActiveSupport::TestCase) do
-    include ActiveRecord::TestFixtures
-    def test_debit = assert_difference("Account.find(42).balance", -10) {{ request }}
-  end.new("test_debit").run
-  abort result.to_s unless result.passed?
-end
-"""
-ACTIVE_RECORD = f"""{RUBY}
-def debit(earlier, locks: Lock.client, account_id: 42, amount: 10)
-{PAGE["active record"]}
-end
-"""
-SIDEKIQ = f"""{RUBY}
-require "sidekiq"
-class Debit < ActiveRecord::Base; end
-{DEBIT_JOB}
-def debit(_) = DebitJob.new.perform(42, Thread.current.object_id, 10)
-"""
-PROGRAMS = {
-    "sqlalchemy": SQLALCHEMY,
-    "django": DJANGO,
-    "active record": ACTIVE_RECORD,
-    "sidekiq": SIDEKIQ,
-}
 EARLIER_OBJECT = (r"account = .*", "account = earlier")
-# Some versions of Rails clear the cache when a connection is released.
-KEPT_CONNECTION = (r".*release_connection unless.*", "")
-CACHED = [(r"account = .*", "account = Account.find(42)"), (r".*update_all.*", ""), KEPT_CONNECTION]
-NOT_CLEARED = (r".*clear_query_cache", "")
+CACHED = [(r"account = .*", "account = Account.find(42)"), (r".*update_all\(fence.*", "")]
+NOT_CLEARED = (r".*clear_query_cache.*", "")
 CASES = {
     **{orm: (orm, [], BOTH_DEBITS) for orm in ("sqlalchemy", "django", "active record")},
     "sqlalchemy, nothing expired": ("sqlalchemy", [(r"session.expire_all\(\)", "")], ONE_DEBIT),
@@ -182,8 +56,12 @@ def test_the_example_passes(account, orm, situation):
             account.session,
             locks,
             "accounts/42",
-            lambda callers: errors_of(orm, account, f"at_once({callers})"),
-            lambda: errors_of(orm, account, "in_transaction()"),
+            debit=lambda callers: errors_of(orm, account, f"at_once({callers})"),
+            debit_in_transaction=lambda: errors_of(orm, account, "in_transaction()"),
+            debit_tenants=lambda: errors_of(orm, account, "for_tenants()"),
+            debit_in_loop=lambda: errors_of(orm, account, "in_loop()"),
+            credit_and_debit=lambda: errors_of(orm, account, "credit_and_debit()"),
+            waiters_keep_connections=orm not in ("sqlalchemy", "django"),
         )
         situation(example)
 
@@ -201,6 +79,53 @@ def test_only_the_wrong_ways_lose_a_debit(account, orm, changes, balance):
 
     account.debit_twice(debit)
     assert account.balance() == balance
+
+
+# The waiters take all connections. One more caller then needs one, before the key is released.
+DJANGO_FULL_POOL = f"""
+from ticketing_conformance.polling import eventually
+
+with ThreadPoolExecutor({POOL_SIZE}) as threads, locks.acquire("accounts/42"):
+    for _ in range({POOL_SIZE}):
+        threads.submit(request)
+    eventually(lambda: locks.inspect("accounts/42").waiter_count == {POOL_SIZE})
+    connection.pool.timeout = 0.1
+    request()
+"""
+RUBY_FULL_POOL = f"""
+ticket = Lock.client.acquire("accounts/42")
+waiters = Thread.new {{ at_once({POOL_SIZE}) }}
+Thread.pass until Lock.client.inspect("accounts/42").waiter_count == {POOL_SIZE}
+Account.connection_pool.checkout_timeout = 0.1
+begin
+  request
+ensure
+  ticket.release
+  waiters.join
+end
+"""
+
+
+@pytest.mark.parametrize(
+    ("orm", "call", "error"),
+    [
+        pytest.param("django with a pool", DJANGO_FULL_POOL, "PoolTimeout", id="django"),
+        pytest.param("active record", RUBY_FULL_POOL, "ConnectionTimeoutError", id="active record"),
+        pytest.param("sidekiq", RUBY_FULL_POOL, "ConnectionTimeoutError", id="sidekiq"),
+    ],
+)
+def test_a_full_pool_fails_loudly_and_the_waiters_still_debit(account, orm, call, error):
+    assert error in errors_of(orm, account, call)
+    assert account.balance() == 100 - 10 * POOL_SIZE
+
+
+@pytest.mark.parametrize(
+    "earlier_use", ["session.scalar(select(1))", "earlier.id", "earlier.balance = 110"]
+)
+def test_sqlalchemy_refuses_a_session_that_was_used_after_its_commit(account, earlier_use):
+    changes = [(", expire_on_commit=False", ""), ("earlier = .*", rf"\g<0>\n        {earlier_use}")]
+    assert "is already begun" in errors_of("sqlalchemy", account, changes=changes)
+    assert account.balance() == NO_DEBIT
 
 
 def test_a_django_router_needs_select_for_update(account):

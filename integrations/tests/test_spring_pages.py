@@ -15,7 +15,7 @@ import pytest
 import ticketing.sync
 from databases import running
 from java_apps import JAVA, QUICK_JVM, build, changed, save_files, section_of
-from orm_situations import POOL_SIZE, SITUATIONS, Example, an_earlier_read
+from orm_situations import CURSOR_ROWS, POOL_SIZE, SITUATIONS, TENANTS, Example, an_earlier_read
 from pair import PATIENCE_S, Instance, toolchain
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess
@@ -201,15 +201,21 @@ def test_the_applications_own_tests_need_no_server(built):
 
 
 def example(application, session, service):
-    def debit(callers):
-        with ThreadPoolExecutor(callers) as pool:
-            answers = pool.map(application.post, [f"/after-read/{service}"] * callers)
+    def errors(*callers):
+        with ThreadPoolExecutor(len(callers)) as pool:
+            answers = pool.map(application.post, [f"/{caller}/{service}" for caller in callers])
         return "\n".join(answer or "no answer" for answer in answers if answer != "done")
 
-    def debit_in_transaction():
-        return application.post(f"/in-transaction/{service}")
-
-    return Example(session, application.client, KEY, debit, debit_in_transaction)
+    return Example(
+        session,
+        application.client,
+        KEY,
+        debit=lambda callers: errors(*["after-read"] * callers),
+        debit_in_transaction=lambda: errors("in-transaction"),
+        debit_tenants=lambda: errors(*(f"tenant/{tenant}" for tenant in TENANTS)),
+        debit_in_loop=lambda: errors(f"in-loop/{CURSOR_ROWS}"),
+        credit_and_debit=lambda: errors("after-credit"),
+    )
 
 
 @pytest.mark.parametrize("situation", SITUATIONS)
@@ -256,6 +262,14 @@ def test_slow_work_outlasts_its_caller_and_then_frees_the_key(application, sessi
         eventually(lambda: remaining() > 25, "a renewal", PATIENCE_S, every_s=0.2)
     eventually(lambda: not application.holders(), "the release", PATIENCE_S)
     assert balance(session) == 90
+
+
+def test_a_transactional_event_listener_debits_only_with_async(application, session):
+    assert application.post("/event/plain") == "done"
+    application.instance.wait_for("(?s)afterCompletion threw.*can't lock inside a transaction")
+    assert balance(session) == 100
+    assert application.post("/event/async") == "done"
+    eventually(lambda: balance(session) == 90, "the listener's debit", PATIENCE_S)
 
 
 def test_a_job_is_skipped_during_another_jobs_commit(application, session):

@@ -21,7 +21,7 @@ DJANGO_SHOP = """
 """
 FASTAPI_SHOP = """
     import asyncio, contextlib, contextvars
-    from unittest.mock import AsyncMock, Mock
+    from unittest.mock import Mock
     from reports import record
 
     charged = contextvars.ContextVar("charged")
@@ -35,8 +35,7 @@ FASTAPI_SHOP = """
             record("end", charged.get())
 
     async def get_session():
-        idle = Mock(get_transaction=lambda: None)
-        yield Mock(begin=transaction, commit=AsyncMock(), sync_session=idle)
+        yield Mock(begin=transaction)
 
     async def charge(session, order, token):
         charged.set(token)

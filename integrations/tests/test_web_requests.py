@@ -6,12 +6,14 @@ Most tests use no fence, because a claim would hide a commit that comes after th
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from textwrap import dedent, indent
 
 import pytest
 import ticketing.sync
 import two_debits
 from bank import page_recipe
-from orm_situations import POOL_SIZE, SITUATIONS, Example
+from orm_programs import DJANGO_CURSOR, DJANGO_POOL, SQLALCHEMY_CURSOR
+from orm_situations import POOL_SIZE, SITUATIONS, TENANTS, Example
 from pair import PATIENCE_S, Instance
 from python_apps import PATH, PAY, blocks, edited, page_text, write_django_site, write_modules
 from ticketing_conformance.polling import eventually
@@ -21,9 +23,9 @@ from two_debits import BOTH_DEBITS, DJANGO_MODEL, NO_DEBIT, ONE_DEBIT, SQLALCHEM
 account, database = two_debits.account, two_debits.database
 pytestmark = pytest.mark.xdist_group("web requests")
 
-DJANGO_SETTINGS = """
+DJANGO_SETTINGS = f"""
 DATABASES["default"] = dict(
-    ENGINE="django.db.backends.postgresql", NAME="postgres", ATOMIC_REQUESTS=True
+    ENGINE="django.db.backends.postgresql", NAME="postgres", ATOMIC_REQUESTS=True, {DJANGO_POOL}
 )
 """
 DJANGO_SHOP = f"""{DJANGO_MODEL}
@@ -34,7 +36,7 @@ def charge(order_id, token, account=None):
 """
 FASTAPI_SHOP = f"""{SQLALCHEMY_MODEL}
 import asyncio, gc
-from sqlalchemy import select, update
+from sqlalchemy import String, select, update
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
 gc.disable()  # A quiet application may not collect an abandoned generator for a long time.
@@ -43,7 +45,8 @@ sessions = async_sessionmaker(engine, expire_on_commit=False)
 
 async def get_session():
     async with sessions() as session:
-        session.info["earlier"] = await session.get(Account, 42)
+        async with session.begin():
+            session.info["earlier"] = await session.get(Account, 42)
         yield session
         await session.commit()
 
@@ -56,6 +59,7 @@ async def export_rows():
         yield bytes(2**22)  # One row fills the socket's buffers.
         await asyncio.sleep(0)
 """
+FASTAPI_MAIN, FASTAPI_LOGIN, FASTAPI_EXPORT, _ = blocks("fastapi")
 EXPORT = b"GET /export HTTP/1.1\r\nHost: localhost\r\n\r\n"
 MIDDLEWARE = (
     r"\Z",
@@ -104,7 +108,7 @@ class Site:
         self.folder, self.account, self.stack = folder, account, stack
 
     def start(self, page, changes=(), shop_changes=(), options="", serve=""):
-        changes = [*changes, ("wait_timeout=5", f"wait_timeout={PATIENCE_S}")]
+        changes = [("wait_timeout=5", f"wait_timeout={PATIENCE_S}"), *changes]
         if page == "django":
             views = edited(blocks(page)[0], *changes)
             write_django_site(
@@ -112,7 +116,7 @@ class Site:
             )
             options += " --bind unix:socket"
         else:
-            main = edited("".join(blocks(page)[:2]), *changes)
+            main = edited(FASTAPI_MAIN + FASTAPI_EXPORT, *changes)
             write_modules(self.folder, main=main, shop=edited(FASTAPI_SHOP, *shop_changes))
             options += " --uds socket"
         serve = serve or f"{blocks(page, 'sh')[-1].strip()} {options}"
@@ -130,8 +134,9 @@ class Site:
         connection.sendall(request)
         return connection
 
-    def pay(self):
-        with self.send(PAY) as connection:
+    def pay(self, user="public"):
+        request = PAY.replace(b"Host:", f"Authorization: Bearer {user}\r\nHost:".encode())
+        with self.send(request) as connection:
             return status(connection)
 
 
@@ -170,42 +175,133 @@ def fenced_charge(page):
     return r"(def charge.*\n)(    .*\n)+", rf"\1{body}\n"
 
 
+def django_caller(body):
+    """Return the change that calls the page's view from another view, as `debit()`."""
+    view = f"""
+from django.db import connection
+from shop import Account
+
+@transaction.non_atomic_requests
+def pay(request, order_id, printed=pay):
+    debit = lambda: printed(request, order_id)
+{indent(dedent(body), "    ")}
+"""
+    return r"\Z", view
+
+
+def fastapi_caller(body):
+    """Return the change that calls the page's route from another route, as `debit()`."""
+    route = f"""
+from shop import Account
+from sqlalchemy import func, select, update
+
+\\g<0>
+async def call(order_id: int, locks: Locks, session: Session):
+    debit = lambda: pay(order_id, locks, session)
+{indent(dedent(body), "    ")}
+"""
+    return "@app.post.*", route
+
+
+# Each user has the name of its tenant's schema.
+LOGIN = (
+    r"\Z",
+    f"""
+class User(orm.declarative_base()):
+    __tablename__ = "pg_namespace"
+    schema = orm.mapped_column("nspname", String, primary_key=True)
+
+async def find_user(session, credentials):
+    return await session.get(User, credentials)
+
+{FASTAPI_LOGIN}""",
+)
+SHORT_WAIT = (r"wait_timeout=[\d.]+", "wait_timeout=0.1")
+CALLERS = {
+    "django": {
+        "plain": EARLY_READ,
+        "transaction": VIEW_SET,
+        "tenant": django_caller("""
+            tenant = request.headers["Authorization"].split()[1]
+            connection.cursor().execute("SET search_path TO " + tenant)
+            return debit()
+        """),
+        "loop": django_caller(f"return [debit() for _ in {DJANGO_CURSOR}][-1]"),
+        "credit": django_caller("""
+            with transaction.atomic():
+                Account.objects.update(balance=110)
+                response = debit()
+                transaction.set_rollback(response.status_code != 204)
+            return response
+        """),
+    },
+    "fastapi": {
+        "plain": fastapi_caller("await debit()"),
+        "transaction": fastapi_caller("async with session.begin(): await debit()"),
+        "tenant": fastapi_caller("await debit()"),
+        "loop": fastapi_caller(f"""
+            async for _ in await session.stream({SQLALCHEMY_CURSOR}):
+                await debit()
+        """),
+        "credit": fastapi_caller("""
+            await session.execute(update(Account).values(balance=110))
+            await debit()
+        """),
+    },
+}
+
+
 @pytest.mark.parametrize("situation", SITUATIONS)
-@pytest.mark.parametrize("page", ["django", "fastapi"])
+@pytest.mark.parametrize("page", CALLERS)
 def test_the_example_passes(site, account, page, situation):
-    def errors(callers):
-        with ThreadPoolExecutor(callers) as threads:
-            statuses = set(threads.map(lambda _: site.pay(), range(callers)))
-        return "" if statuses == {204} else site.instance.wait_for(r"(?m)^[\w.]{12,}: ")
-
-    def debit(callers):
-        if page == "django":
-            site.start(page, [EARLY_READ], [fenced_charge(page)], f"--threads {callers}")
-        else:
-            site.start(page, [], [fenced_charge(page)])
-        return errors(callers)
-
-    def debit_in_transaction():
-        if page == "django":
-            site.start(page, [VIEW_SET], [fenced_charge(page)])
-        else:
-            site.start(page, [], [fenced_charge(page), (r"sessions\(\)", "sessions.begin()")])
-        return errors(1)
+    def errors(caller, users=("public",), changes=()):
+        login = [LOGIN] if (page, caller) == ("fastapi", "tenant") else []
+        options = f"--threads {len(users)}" if page == "django" else ""
+        site.start(page, [CALLERS[page][caller], *changes], [fenced_charge(page), *login], options)
+        with ThreadPoolExecutor(len(users)) as threads:
+            worst = max(threads.map(site.pay, users))
+        if worst == 500:
+            return site.instance.wait_for(r"(?m)^[\w.]{12,}: ")
+        return "" if worst == 204 else f"status {worst}"
 
     with ticketing.sync.connect(account.server.url) as locks:
-        situation(Example(account.session, locks, "shop/orders/42", debit, debit_in_transaction))
+        example = Example(
+            account.session,
+            locks,
+            "shop/orders/42",
+            debit=lambda callers: errors("plain", ["public"] * callers),
+            debit_in_transaction=lambda: errors("transaction"),
+            debit_tenants=lambda: errors("tenant", TENANTS),
+            debit_in_loop=lambda: errors("loop"),
+            credit_and_debit=lambda: errors("credit", changes=[SHORT_WAIT]),
+            waiters_keep_connections=page == "django",
+        )
+        situation(example)
+
+
+def test_the_fastapi_login_refuses_an_unknown_user(site, account):
+    site.start("fastapi", shop_changes=[LOGIN])
+    assert site.pay("unknown") == 401
+    assert account.balance() == NO_DEBIT
 
 
 def test_the_page_shows_the_class_decorator():
     assert CLASS_DECORATOR in page_text("django")
 
 
-@pytest.mark.parametrize(("line", "answer"), [("await session.commit", 204), ("await charge", 500)])
-def test_fastapi_reads_an_earlier_object_only_before_the_commit(site, line, answer):
-    site.start("fastapi", [(line, f'session.info["earlier"].id; {line}')])
-    assert site.pay() == answer
-    if answer == 500:
-        site.instance.wait_for("MissingGreenlet")
+@pytest.mark.parametrize(
+    ("line", "read", "error"),
+    [
+        ("async def pay.*", "\n    await session.connection()", "is already begun"),
+        (r"session.expire_all\(\)", '; session.info["earlier"].id', "MissingGreenlet"),
+    ],
+    ids=["a session in use", "an expired object"],
+)
+def test_a_misplaced_read_fails_the_fastapi_request(site, account, line, read, error):
+    site.start("fastapi", [(line, rf"\g<0>{read}")])
+    assert site.pay() == 500
+    site.instance.wait_for(error)
+    assert account.balance() == NO_DEBIT
 
 
 @pytest.mark.parametrize("page", ["django", "fastapi"])

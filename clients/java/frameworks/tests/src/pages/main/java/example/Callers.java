@@ -4,6 +4,7 @@ import jakarta.persistence.EntityManager;
 import java.util.Objects;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.annotation.Autowired;
+import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.core.NestedExceptionUtils;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.web.bind.annotation.ExceptionHandler;
@@ -14,6 +15,7 @@ import org.springframework.web.bind.annotation.RestController;
 /** Calls the pages' services as applications do, for integrations/tests/test_spring_pages.py. */
 @RestController
 public class Callers {
+    @Autowired ApplicationEventPublisher events;
     @Autowired BeanFactory beans;
     @Autowired EntityManager entityManager;
     @Autowired Jobs jobs;
@@ -36,6 +38,45 @@ public class Callers {
     public String debitInTransaction(@PathVariable String service)
             throws ReflectiveOperationException {
         return debit(service);
+    }
+
+    @PostMapping("/tenant/{tenant}/{service}")
+    public String debitTenant(@PathVariable String tenant, @PathVariable String service)
+            throws ReflectiveOperationException {
+        Tenants.CURRENT.set(tenant);
+        try {
+            return debitAfterRead(service);
+        } finally {
+            Tenants.CURRENT.remove();
+        }
+    }
+
+    @PostMapping("/in-loop/{rows}/{service}")
+    @Transactional(readOnly = true) // The driver uses a cursor only in a transaction.
+    public String debitInLoop(@PathVariable int rows, @PathVariable String service)
+            throws ReflectiveOperationException {
+        var query = entityManager.createNativeQuery("SELECT generate_series(1, " + rows + ")");
+        try (var cursor = query.setHint("org.hibernate.fetchSize", 2).getResultStream()) {
+            for (var row = cursor.iterator(); row.hasNext(); row.next()) {
+                debit(service);
+            }
+        }
+        return "done";
+    }
+
+    @PostMapping("/after-credit/{service}")
+    @Transactional(rollbackFor = Exception.class)
+    public String debitAfterCredit(@PathVariable String service)
+            throws ReflectiveOperationException {
+        entityManager.createQuery("UPDATE Account SET balance = 110").executeUpdate();
+        return debit(service);
+    }
+
+    @PostMapping("/event/{listener}")
+    @Transactional
+    public String publish(@PathVariable String listener) {
+        events.publishEvent(new Listeners.Ordered(listener));
+        return "done";
     }
 
     @PostMapping("/mono")
