@@ -82,7 +82,8 @@ func (t *Ticket) Remaining() time.Duration {
 }
 
 // Err returns nil if the ticket is held or has been released or handed over. Once the client
-// considers the ticket lost, Err returns an error that matches ErrLost and gives the reason.
+// considers the ticket lost, Err returns an error that matches ErrLost and gives the reason. If
+// only Release finds the loss, Release returns that error and Err stays nil.
 func (t *Ticket) Err() error {
 	t.driver.mu.Lock()
 	defer t.driver.mu.Unlock()

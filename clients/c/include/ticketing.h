@@ -204,8 +204,9 @@ TICKETING_API int64_t ticketing_ticket_remaining_ms(ticketing_ticket *ticket);
 /** Returns the ticket's expiry time as a CLOCK_REALTIME timestamp, in milliseconds. */
 TICKETING_API int64_t ticketing_ticket_expires_at_ms(ticketing_ticket *ticket);
 /**
- * Returns TICKETING_LOST if the ticket was lost, and TICKETING_OK otherwise. Tickets that are still
- * held when the client closes count as lost.
+ * Returns TICKETING_LOST if the ticket is known to be lost, and TICKETING_OK otherwise. Tickets that
+ * are still held when the client closes count as lost. If only the release finds the loss, the
+ * release returns TICKETING_LOST and this function still returns TICKETING_OK.
  *
  * If a reconnect or a renewal is due, this function waits for it, so that a check between the steps
  * of a job keeps the ticket. It waits no longer than the time since the previous check, or than the

@@ -62,10 +62,13 @@ class Ticket
         return std::chrono::system_clock::time_point(std::chrono::milliseconds(ticketing_ticket_expires_at_ms(get())));
     }
 
-    /** Whether the ticket was lost. May wait for a due renewal, as ticketing_ticket_check() does. */
+    /**
+     * Whether the ticket is known to be lost. If only release() finds the loss, release() throws and
+     * this stays false. May wait for a due renewal, as ticketing_ticket_check() does.
+     */
     bool lost() const noexcept { return ticketing_ticket_check(get(), nullptr) == TICKETING_LOST; }
 
-    /** Throws if the ticket was lost, for example because its client was closed. May wait, like lost(). */
+    /** Throws if lost() is true, for example because the client was closed. May wait, like lost(). */
     void check() const
     {
         ticketing_error error;

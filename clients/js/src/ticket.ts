@@ -99,13 +99,16 @@ export class Ticket implements TicketLike {
     return Math.max(0, this.#held.expiresMs - monotonicMs());
   }
 
-  /** Whether the ticket has been lost, as far as this client knows. */
+  /**
+   * Whether the ticket has been lost, as far as this client knows. If only the release finds the
+   * loss, the release rejects with a LostError and this stays false.
+   */
   get isLost(): boolean {
     const held = this.#held;
     return held.state === "held" ? monotonicMs() >= held.expiresMs : held.state === "lost";
   }
 
-  /** Why the ticket was lost, or undefined if it has not been lost. */
+  /** Why the ticket was lost, or undefined if `isLost` is false. */
   get lostReason(): LostReason | undefined {
     return this.isLost ? (this.#held.lostReason ?? "expired") : undefined;
   }

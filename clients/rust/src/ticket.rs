@@ -199,7 +199,8 @@ impl TicketRef {
         self.enter(|inner, now_ns| inner.core.ticket_error(self.shared.grant.ticket, now_ns))
     }
 
-    /// Returns whether the ticket is lost, as far as this client knows.
+    /// Returns whether the ticket is lost, as far as this client knows. If only the release finds
+    /// the loss, the release fails with [`Kind::Lost`] and this stays false.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.error().is_some_and(|error| error.kind() == Kind::Lost)

@@ -73,7 +73,8 @@ class TicketFacts:
     def is_lost(self) -> bool:
         """Whether the ticket has been lost, as far as this client knows.
 
-        A ticket is lost if, for example, it expires or is revoked before you release it.
+        It becomes true if the ticket expires, or the client learns of a loss, before you release
+        it. If only the release finds the loss, the release raises LostError and this stays false.
         """
         held = self._held
         if held.state is HELD or held.state is CLOSED:
@@ -82,7 +83,7 @@ class TicketFacts:
 
     @property
     def lost_reason(self) -> LostReason | None:
-        """Why the ticket was lost, or None if it wasn't lost."""
+        """Why the ticket was lost, or None if `is_lost` is false."""
         if self.is_lost:
             return self._held.lost_reason or LostReason.EXPIRED
         return None

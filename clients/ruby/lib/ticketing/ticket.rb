@@ -67,7 +67,8 @@ module Ticketing
       Time.now + ((@held.expires_ns - Clock.now_ns) / 1_000_000_000.0)
     end
 
-    # @return [Boolean] whether the ticket has been lost, as far as this client knows
+    # @return [Boolean] whether the ticket has been lost, as far as this client knows. If only the
+    #   release finds the loss, the release raises {LostError} and this stays false.
     def lost?
       @held.lost?(Clock.now_ns)
     end

@@ -79,9 +79,10 @@ public interface Ticket extends AutoCloseable {
     Instant expiresAt();
 
     /**
-     * Returns why the ticket was lost, as far as this client knows.
+     * Returns why the ticket was lost, as far as this client knows. If only the release finds the
+     * loss, the release throws and this stays empty.
      *
-     * @return the reason, or empty if the ticket has not been lost
+     * @return the reason, or empty if the client knew of no loss while it held the ticket
      */
     Optional<LostReason> lostReason();
 

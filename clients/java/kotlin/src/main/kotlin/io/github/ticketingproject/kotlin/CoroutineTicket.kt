@@ -48,7 +48,10 @@ public class CoroutineTicket(
     /** The time left until the ticket expires, or 0 if it is no longer held. */
     public val remaining: Duration get() = java.remaining().toKotlinDuration()
 
-    /** Why the ticket was lost, or null if the client is not aware of a loss. */
+    /**
+     * Why the ticket was lost, or null if the client is not aware of a loss. If only the release
+     * finds the loss, the release throws and this stays null.
+     */
     public val lostReason: LostReason? get() = java.lostReason().getOrNull()
 
     /** Waits until the ticket is lost. */
