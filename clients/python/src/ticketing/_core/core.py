@@ -298,9 +298,7 @@ class ClientCore:
             self.effects.append(Notify(Disconnected(address, reason)))
         self._requests.drop_abandoned()
         self._ending.finish_close_if_drained(now_ns)
-        for request in self._ending.waiting_acquires():
-            if not request.settled:
-                self._ending.time_out_if_overdue(request, now_ns)
+        self._ending.end_overruns(now_ns)
 
     def _on_round_failed(self, error: TicketingError, now_ns: int) -> None:
         """Decide whether to retry after all endpoints have failed.

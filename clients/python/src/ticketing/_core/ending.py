@@ -188,6 +188,17 @@ class Ending:
         self._abort_request(request, caused_by(WaitTimeoutError(text), self.round_failure), now_ns)
         return True
 
+    def end_overruns(self, now_ns: int) -> None:
+        """After a disconnect, end the waits that only remain for the server to report the timeout.
+
+        Any other overdue wait is left to its timer, which allows for stalls.
+        """
+        for request in self.waiting_acquires():
+            if request.timeout_at_ns is not None:
+                overrun_end_ns = request.timeout_at_ns + c.CLIENT_WAIT_OVERRUN_MS * NS_PER_MS
+                if request.due_ns == overrun_end_ns:
+                    self.time_out_if_overdue(request, now_ns)
+
     # Errors that affect all calls
 
     def waiting_acquires(self) -> list[Request]:

@@ -317,10 +317,11 @@ class TicketTable:
     def notify_release_waiters(self, ticket: HeldTicket, error: TicketingError | None) -> None:
         """Deliver a result to every caller waiting for the ticket to be released.
 
-        This can happen before the server has answered the release request.
+        This can happen before the server has answered the release request. If the ticket was lost
+        before its release, the loss outranks `error`.
         """
         for waiter in ticket.release_waiters:
-            self._effects.append(Settled(waiter, None, error))
+            self._effects.append(Settled(waiter, None, ticket.release_error or error))
         ticket.release_waiters.clear()
 
     # Shutdown
