@@ -153,6 +153,7 @@ nav:
           - The harness: conformance/README.md
           - conformance/ADAPTER.md
           - conformance/CASES.md
+          - conformance/LOCKSTEP.md
   - Contribute:
       - CONTRIBUTING.md
       - tools/README.md

@@ -1,4 +1,4 @@
-"""Builds the conformance adapters of all clients whose toolchain is installed."""
+"""Builds the conformance adapters and replayers of all clients whose toolchain is installed."""
 
 from __future__ import annotations
 
@@ -6,10 +6,16 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 
 from ticketing_conformance.adapters.languages import Language, load_languages
+from ticketing_conformance.lockstep.replayers import has_replayer, replayer_of
 
 
 def _failure_of(language: Language) -> str:
-    return "" if language.missing_toolchain() else language.build_adapter()
+    if language.missing_toolchain():
+        return ""
+    failure = language.build_adapter()
+    if not failure and has_replayer(language):
+        failure = replayer_of(language).build_adapter()
+    return failure
 
 
 if __name__ == "__main__":

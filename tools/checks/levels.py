@@ -96,6 +96,7 @@ def ci() -> Iterator[Part]:
     """What CI runs after `tests`. The set is fixed, so its result depends only on the files."""
     # Each worker starts its own adapters, which is most of the work in a short run.
     yield harness("conformance/bytes", f"-n{SLOTS} --suite=vectors --suite=identity --suite=mixed")
+    yield harness("conformance/lockstep", "--suite=lockstep")
     yield from _servers()
     yield with_table(server_suite("conformance/compiled"))
     yield harness("conformance/share", f"{ON_TICKETINGD} {_cases(samples.CI_CLIENT_CASES, CORES)}")
@@ -113,6 +114,7 @@ def ci() -> Iterator[Part]:
 def full() -> Iterator[Part]:
     """Every case and test of today's code, and its agreement with the newest release."""
     yield alone(harness("conformance/all"))
+    yield harness("lockstep/seeds", "--seeds=1000-1999")
     yield alone(harness("conformance/core", "--core --only=python"))
     cluster = f"{ON_TICKETINGD} --suite=cluster"
     yield alone(harness("cluster/ticketingd", f"{cluster} -n3 --dist=worksteal"))
@@ -173,6 +175,7 @@ def bugs() -> Iterator[Part]:
     """Fuzzing, failed system calls, and the checks that the tests find deliberate bugs."""
     yield alone(sweep("sweep/all"))
     yield building(run("mutants", "python -m tools.mutants", slots=CORES), "python")
+    yield building(run("lockstep/bugs", "python -m tools.mutants.lockstep", slots=CORES))
     yield sim("sim/bugs", "--bugs")
     yield sim("sim/bugs-in-lockstep", "--bugs --lockstep", needs="cargo")
     yield sim("sim/bugs-in-rust", "--bugs --node=native", needs="cargo")

@@ -180,7 +180,7 @@ def with_table(part: Part) -> Part:
 
 
 def with_adapters(part: Part) -> Part:
-    """Build the clients' adapters first."""
+    """Build the clients' adapters and replayers first."""
     return _after(part, "adapters", "python -m tools.builds.adapters")
 
 

@@ -9,7 +9,6 @@ import shlex
 import subprocess
 import sys
 import tempfile
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -21,9 +20,9 @@ from ticketing_conformance.adapters.languages import (
     BadEntry,
     Language,
 )
-from ticketing_conformance.adapters.process import AdapterBroken, Hello
 from ticketing_conformance.cluster.machine import lacks
 from ticketing_conformance.core_verdict import judge_core
+from ticketing_conformance.discovery import Found, find_clients
 from ticketing_conformance.expectations import BadExpectation, load_expectations, stale
 from ticketing_conformance.mixed import CLUSTER_SUITE
 from ticketing_conformance.options import missing_files, parse_arguments
@@ -44,6 +43,8 @@ from ticketing_conformance.suites.catalogue import CASES_DIR, all_tests, suite_p
 from ticketing_conformance.suites.golden import stale_transcripts
 from ticketing_conformance.suites.identity import SUITE as IDENTITY
 from ticketing_conformance.suites.kaitai import KaitaiBroken, compile_parser
+from ticketing_conformance.suites.lockstep import SUITE as LOCKSTEP
+from ticketing_conformance.suites.lockstep import show_steps
 from ticketing_conformance.suites.wireshark import WiresharkMissing, captured_of, disagreements
 
 SERVER_SUITE_DIR = Path(__file__).parent / "server_suite"
@@ -53,46 +54,6 @@ WORKERS_PER_CORE = 6
 WORKERS_MAX = 16
 CLUSTER_WORKERS = 2
 USAGE_EXIT = 2
-
-
-@dataclass
-class Found:
-    """The clients that can be tested, plus the reason for skipping each of the others."""
-
-    languages: list[Language] = field(default_factory=list)
-    hellos: dict[str, Hello] = field(default_factory=dict)
-    missing: dict[str, str] = field(default_factory=dict)
-    broken: dict[str, str] = field(default_factory=dict)
-
-
-def find_clients(languages: dict[str, Language], only: list[str], *, build: bool = True) -> Found:
-    """Determine which clients can be tested.
-
-    Check the toolchains, build the adapters, and start each adapter once.
-    """
-    found = Found()
-    for name, language in languages.items():
-        if only and name not in only:
-            continue
-        if reason := language.missing_toolchain():
-            found.missing[name] = reason
-            print(f"MISSING TOOLCHAIN: {reason}", flush=True)
-            continue
-        if build and language.build:
-            print(f"building {name} …", flush=True)
-            if reason := language.build_adapter():
-                found.broken[name] = f"the build failed: {reason}"
-                continue
-        try:
-            adapter, hello = language.start()
-            adapter.stop()
-        except AdapterBroken as error:
-            found.broken[name] = str(error)
-            continue
-        found.languages.append(language)
-        found.hellos[name] = hello
-        print(f"{name}: client {hello.client}, runtime {hello.runtime}", flush=True)
-    return found
 
 
 def find_kaitai(folder: Path, faults: list[str]) -> tuple[str, str]:
@@ -153,6 +114,17 @@ def prove_mutants(options: argparse.Namespace) -> int:
     return subprocess.call([sys.executable, "-m", "tools.mutants", *words], cwd=CLONE_DIR)
 
 
+def repeat_trace(options: argparse.Namespace) -> int:
+    """Show what each client's core does in the trace of `--steps`."""
+    found = find_clients(
+        options.languages, options.only, build=not options.no_build, adapters=False, replayers=True
+    )
+    for name, reason in found.broken.items():
+        print(f"{name}: {reason}", file=sys.stderr)
+    is_faultless = show_steps(options.steps, found.languages)
+    return 0 if is_faultless and found.languages and not found.broken else 1
+
+
 def default_suites() -> list[str]:
     """Return all suites except `cluster` and `released`.
 
@@ -194,7 +166,8 @@ def pytest_arguments(options: argparse.Namespace, rest: list[str], state: Path) 
         "-rN",
         "--disable-warnings",
     ]
-    if not any(word.startswith(("-n", "--numprocesses")) for word in rest) and not options.case:
+    has_workers = any(word.startswith(("-n", "--numprocesses")) for word in rest)
+    if not has_workers and not options.case and chosen != [LOCKSTEP]:
         workers = min(WORKERS_PER_CORE * (os.cpu_count() or 1), WORKERS_MAX)
         # A slow case comes once for each client in a row, so idle workers must take over tests.
         arguments.append("--dist=worksteal")
@@ -288,7 +261,14 @@ def prepare(options: argparse.Namespace, suites: list[str]) -> tuple[Found, list
     outdated = stale_golden() if has_identity else {}
     faults = [f"{path.name} is stale: update it with --write-golden" for path in outdated]
     clients = {} if suites == [SERVER_SUITE] else options.languages
-    found = find_clients(clients, options.only, build=not options.no_build)
+    has_lockstep = not (options.core or options.with_server) and (not suites or LOCKSTEP in suites)
+    found = find_clients(
+        clients,
+        options.only,
+        build=not options.no_build,
+        adapters=suites != [LOCKSTEP],
+        replayers=has_lockstep,
+    )
     if not options.core:
         faults += expectation_faults(options, found.languages, suites)
     faults += [f"{name}: {reason}" for name, reason in found.broken.items()]
@@ -311,7 +291,8 @@ def run_tests(
     """Run pytest, and return the report and pytest's exit code. `faults` are the earlier ones."""
     with tempfile.TemporaryDirectory(prefix="ticketing-conformance-") as folder:
         state_path, results_path = Path(folder) / "state.json", Path(folder) / "results.json"
-        parser, kaitai = ("", "") if options.core else find_kaitai(Path(folder), faults)
+        checks_streams = not options.core and chosen_suites(options) != [LOCKSTEP]
+        parser, kaitai = find_kaitai(Path(folder), faults) if checks_streams else ("", "")
         state = {
             "languages": [language.name for language in found.languages],
             "adapters": options.adapters,
@@ -322,6 +303,7 @@ def run_tests(
             "results": str(results_path),
             "kaitai": parser,
             "soak": options.soak,
+            "seeds": (options.seeds.start, options.seeds.stop),
             "daemon": options.daemon,
             "leader": options.leader or "",
             "lacks": lacking,
@@ -394,6 +376,8 @@ def main(arguments: list[str]) -> int:
         return prove_mutants(options)
     if options.write_golden:
         return write_golden()
+    if options.steps:
+        return repeat_trace(options)
     try:
         report = run(options, rest)
     except CannotRun as error:

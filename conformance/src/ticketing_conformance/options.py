@@ -17,10 +17,13 @@ from ticketing_conformance.adapters.languages import (
     chosen_languages,
 )
 from ticketing_conformance.cluster.nodes import KINDS
+from ticketing_conformance.lockstep.search import FIXED_SEEDS
+from ticketing_conformance.lockstep.steps import BadStep, Step, parse_steps
 from ticketing_conformance.report.files import file_in_the_way
 from ticketing_conformance.results import SERVER_SUITE
 from ticketing_conformance.share import WHOLE, share_of
 from ticketing_conformance.suites.catalogue import CASES_DIR, suite_paths
+from ticketing_conformance.suites.lockstep import SUITE as LOCKSTEP
 
 REPORT_DIR = HARNESS_DIR / "report"
 _OWN_CLIENT = '--adapters "$PWD/adapters.toml"'
@@ -118,6 +121,15 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
         help="split the cases, or the bugs of --mutants, into N parts, and run only part K",
     )
     parser.add_argument(
+        "--seeds",
+        type=_seeds,
+        metavar="FIRST-LAST",
+        help="run the lockstep suite with these seeds instead of the fixed ones",
+    )
+    parser.add_argument(
+        "--steps", type=_steps, help="only show what the clients' cores do in this lockstep trace"
+    )
+    parser.add_argument(
         "--write-golden", action="store_true", help="only update the golden transcripts"
     )
     parser.add_argument(
@@ -129,6 +141,7 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
     options.adapters = options.adapters or ""
     if options.server and not options.suite:
         options.suite = [SERVER_SUITE]
+    _check_lockstep(parser, options)
     for suite in options.suite:
         if suite not in suites:
             parser.error(f"--suite must be one of {', '.join(suites)} (got {suite})")
@@ -149,6 +162,36 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
     _check_clients(parser, options)
     _check_report(parser, options)
     return options, rest
+
+
+def _check_lockstep(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    """Let `--seeds` and `--steps` choose the lockstep suite, and refuse what would ignore them."""
+    chosen = [*options.suite, *(case.partition("/")[0] for case in options.case)]
+    if options.seeds or options.steps:
+        has_other_job = options.mutants or options.mutant or options.write_golden
+        if has_other_job or (chosen and LOCKSTEP not in chosen):
+            parser.error("--seeds and --steps work only with the lockstep suite")
+        if options.steps and (options.seeds or options.case):
+            parser.error("--steps can't be combined with --seeds or --case")
+        if not chosen:
+            chosen = options.suite = [LOCKSTEP]
+    if LOCKSTEP in chosen and (options.core or options.adapters):
+        parser.error("lockstep compares only the official clients, without --core or --adapters")
+    options.seeds = options.seeds or FIXED_SEEDS
+
+
+def _seeds(text: str) -> range:
+    first, _, last = text.partition("-") if "-" in text else (text, "", text)
+    if not (first.isdecimal() and last.isdecimal() and int(first) <= int(last)):
+        raise argparse.ArgumentTypeError(f"must be a seed, or a range such as 0-999 (got {text!r})")
+    return range(int(first), int(last) + 1)
+
+
+def _steps(text: str) -> list[Step]:
+    try:
+        return parse_steps(text)
+    except BadStep as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def _check_clients(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:

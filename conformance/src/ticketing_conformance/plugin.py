@@ -19,12 +19,13 @@ from ticketing_conformance.adapters.languages import (
     chosen_languages,
 )
 from ticketing_conformance.expectations import Entry, Judged, judge, load_expectations
+from ticketing_conformance.lockstep.search import FIXED_SEEDS
 from ticketing_conformance.peers.server_pool import ServerPool
 from ticketing_conformance.requirements import with_text
 from ticketing_conformance.results import HARNESS_COMMAND, NO_VERDICT, SERVER_SUITE, Result
 from ticketing_conformance.share import Share, names_in
 from ticketing_conformance.streams import the_spec
-from ticketing_conformance.suites.catalogue import Test, file_tests
+from ticketing_conformance.suites.catalogue import SUFFIXES, Test, file_tests
 from ticketing_conformance.suites.kaitai import KaitaiParser
 from ticketing_conformance.suites.resources import Tools
 
@@ -45,6 +46,8 @@ class State:
         self.harness = _harness_command(told["adapters"], core=self.core)
         self._expectations = expectations_dir(told["adapters"])
         everything = chosen_languages(told["adapters"])
+        if (seeds := range(*told["seeds"])) != FIXED_SEEDS:
+            self.harness += f" --seeds={seeds[0]}-{seeds[-1]}"
         self.languages = [everything[name] for name in told["languages"]]
         self.patterns: list[str] = told["cases"]
         self.with_server: bool = told["with_server"]
@@ -55,7 +58,7 @@ class State:
         servers = ServerPool([daemon] if daemon else None, told["leader"])
         options = (f"--{name}={told[name]}" for name in ("daemon", "leader") if told[name])
         self.server_options = shlex.join(options)
-        self.tools = Tools(AdapterPool(), servers, parser, soak=told["soak"])
+        self.tools = Tools(AdapterPool(), servers, parser, soak=told["soak"], seeds=seeds)
         self._excluded = _daemon_exclusions() if daemon else []
         self._speaks_version_3 = not daemon
         self.lacks: dict[str, str] = told["lacks"]
@@ -222,7 +225,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Collector | None:
     """Return a collector for a file of cases or vectors, or None for any other file."""
-    if file_path.suffix in (".case", ".vec") and _STATE in parent.config.stash:
+    if file_path.suffix in SUFFIXES and _STATE in parent.config.stash:
         return TestFile.from_parent(parent, path=file_path)
     return None
 
@@ -237,6 +240,7 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
     if _STATE in session.config.stash:
         tools = session.config.stash[_STATE].tools
         tools.servers.close()
+        tools.replayers.close()
         wrong = tools.adapters.close()
         if wrong:
             raise pytest.UsageError("; ".join(wrong))

@@ -6,8 +6,8 @@ import json
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from ticketing_conformance import mixed
 from ticketing_conformance.adapters.languages import APIS
-from ticketing_conformance.mixed import SUITES as TOGETHER
 from ticketing_conformance.script.context import Capture
 
 SERVER_SUITE = "server"
@@ -68,7 +68,8 @@ class Result:
         if self.suite == SERVER_SUITE:
             test = self.id.rpartition(".")[2]
             return f"{harness} --suite server -k {test}"
-        only = "" if self.suite in TOGETHER else f" --only {client_of(self.column)}"
+        is_together = self.suite in mixed.SUITES or self.column == mixed.COLUMN
+        only = "" if is_together else f" --only {client_of(self.column)}"
         return f'{harness}{only} --case "{self.id}"'
 
     def to_json(self) -> str:

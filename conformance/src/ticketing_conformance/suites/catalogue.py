@@ -11,17 +11,20 @@ from ticketing_spec.model import SPEC_DIR
 
 from ticketing_conformance import mixed
 from ticketing_conformance.adapters.languages import HARNESS_DIR, Language
+from ticketing_conformance.lockstep.replayers import has_replayer
+from ticketing_conformance.lockstep.traces import load_traces
 from ticketing_conformance.requirements import spec_requirements
 from ticketing_conformance.results import Result, stream_texts
 from ticketing_conformance.runner import run_case
 from ticketing_conformance.script.cases import Case, ScriptError, load_cases
 from ticketing_conformance.script.core_form import CORE_FLAG, OPTIONAL_FLAG, core_form
-from ticketing_conformance.suites import identity, vectors
+from ticketing_conformance.suites import identity, lockstep, vectors
 from ticketing_conformance.suites.kaitai import second_opinion
 from ticketing_conformance.suites.resources import Tools
 
 CASES_DIR = HARNESS_DIR / "cases"
 VECTORS_DIR = SPEC_DIR / "vectors"
+SUFFIXES = (".case", ".trace", ".vec")
 
 
 @dataclass(frozen=True)
@@ -115,11 +118,36 @@ def _case_tests(case: Case, language: Language, api: str) -> Iterator[Test]:
         yield replace(base, id=f"{case.id}+real", run=real, starts_server=True)
 
 
+def _trace_tests(path: Path, languages: list[Language]) -> Iterator[Test]:
+    for trace in load_traces(path):
+        if unknown := set(trace.requirements) - requirement_ids():
+            raise ScriptError(f"{path}: no requirement {', '.join(sorted(unknown))}")
+        together = Test(
+            id=f"{lockstep.SUITE}/{trace.name}",
+            suite=lockstep.SUITE,
+            about=trace.about,
+            requirements=trace.requirements,
+            path=path,
+            client=mixed.COLUMN,
+            api="",
+            missing=frozenset(),
+            run=partial(lockstep.run_generated, trace, languages),
+        )
+        if not trace.generated:
+            for language in languages:
+                run = partial(lockstep.run_fixed, trace, language)
+                yield replace(together, client=language.name, run=run)
+        elif languages:
+            yield together
+
+
 def file_tests(path: Path, languages: list[Language], *, core: bool = False) -> list[Test]:
-    """Return all tests in a file of cases or vectors, or with `core`, those of `--core`.
+    """Return all tests in a file of cases, traces or vectors, or with `core`, those of `--core`.
 
     Raises ScriptError or VectorError if the file is invalid.
     """
+    if path.suffix == ".trace":
+        return [] if core else list(_trace_tests(path, list(filter(has_replayer, languages))))
     found: list[Test] = []
     if path.suffix == ".vec":
         if core:
@@ -179,12 +207,16 @@ def requirement_ids() -> frozenset[str]:
     return frozenset(requirement.id for requirement in spec_requirements())
 
 
+def _test_files(folder: Path) -> list[Path]:
+    return sorted(path for path in folder.iterdir() if path.suffix in SUFFIXES)
+
+
 def suite_paths() -> dict[str, list[Path]]:
     """Map each suite to the directories that contain its test cases or test vectors."""
     paths = {
         path.name: [path]
         for path in sorted(CASES_DIR.iterdir())
-        if path.is_dir() and any(path.glob("*.case"))
+        if path.is_dir() and _test_files(path)
     }
     return {vectors.SUITE: [VECTORS_DIR], **paths}
 
@@ -198,6 +230,6 @@ def all_tests(
         for suite, folders in suite_paths().items()
         if not suites or suite in suites
         for folder in folders
-        for path in sorted([*folder.glob("*.case"), *folder.glob("*.vec")])
+        for path in _test_files(folder)
         for test in file_tests(path, languages, core=core)
     ]

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ticketing_conformance.adapters.languages import AdapterPool
+from ticketing_conformance.lockstep.replayers import ReplayerPool
+from ticketing_conformance.lockstep.search import FIXED_SEEDS
 from ticketing_conformance.peers.server_pool import ServerPool
 from ticketing_conformance.suites.kaitai import KaitaiParser
 
@@ -20,3 +22,6 @@ class Tools:
     """If set, the maximum number of seconds that any test case may take."""
     soak: bool = False
     """Whether to run the long-running (soak) version of each case."""
+    replayers: ReplayerPool = field(default_factory=ReplayerPool)
+    seeds: range = FIXED_SEEDS
+    """The seeds of the lockstep suite's generated traces."""

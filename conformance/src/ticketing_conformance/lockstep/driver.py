@@ -1,0 +1,134 @@
+"""A driver with a simulated clock, which connects one core to the model service."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ticketing_conformance.lockstep.connection import ADDRESSES, HOST_NAME, Connection
+from ticketing_conformance.lockstep.lines import (
+    NS_PER_MS,
+    START_NS,
+    Effect,
+    Exchange,
+    deadline_in,
+    effects_in,
+    require,
+)
+from ticketing_conformance.lockstep.replayers import Core
+from ticketing_conformance.lockstep.service import Service
+
+_LINES_MAX = 100_000
+_TIMER_TOLERANCE_NS = 1500
+"""How far another core's deadline may be from this one's. JavaScript's times are floats."""
+_STALL_SLICE_NS = 100 * NS_PER_MS
+
+
+class Driver:
+    """Gives a core its lines, carries out its effects, and records both."""
+
+    def __init__(self, core: Core, service: Service) -> None:
+        self._core = core
+        self._service = service
+        self._connections = service.connections
+        self._deadline_ns: int | None = None
+        self.now_ns = START_NS
+        self.step = 0
+        self.exchanges: list[Exchange] = []
+        self.piece_bytes = 0
+        """If set, a read returns half of the waiting bytes, or at least so many."""
+        self.on_effects: Callable[[list[Effect]], None] = lambda effects: None
+
+    def tell(self, *words: object) -> None:
+        """Give the core one line at the current time."""
+        line = " ".join(map(str, (self.now_ns, *words)))
+        answer = self._core.ask(line)
+        self.exchanges.append(Exchange(self.step, line, answer))
+        require(len(self.exchanges) < _LINES_MAX, "the core never comes to rest")
+        self._deadline_ns = deadline_in(answer)
+        effects = effects_in(answer)
+        for effect in effects:
+            match effect:
+                case ["dial", serial, host]:
+                    self._connections[serial] = Connection(serial, host)
+                case ["drop", serial]:
+                    self._service.forget(serial)
+                case ["send", serial, data] if serial in self._connections:
+                    self._connections[serial].to_server += bytes.fromhex(data)
+        if effects:
+            self.on_effects(effects)
+
+    def pause(self) -> None:
+        """Let some microseconds pass. Their number varies, so that deadlines rarely coincide."""
+        self._advance_to(self.now_ns + 50_000 + len(self.exchanges) * 7919 % 99_991)
+
+    def exchange(self) -> None:
+        """Write, serve and read until nothing more arrives."""
+        while True:
+            connections = self._connections.values()
+            if connections and not any(connection.blocks_writes for connection in connections):
+                self.tell("write")
+            self._service.serve(self.now_ns)
+            if not any(self._read(it, self.piece_bytes) for it in list(connections)):
+                return
+            self.pause()
+
+    def sleep(self, ms: int) -> None:
+        """Let time pass while the client and the servers run."""
+        end_ns = self.now_ns + ms * NS_PER_MS
+        self.exchange()
+        while self.now_ns < end_ns:
+            next_ns = min(end_ns, self._deadline_ns or end_ns, *self._service.locks.deadlines_ns())
+            self._advance_to(max(next_ns, self.now_ns + 1))
+            self.exchange()
+
+    def stall(self, ms: int) -> None:
+        """Let time pass while only the servers run."""
+        end_ns = self.now_ns + ms * NS_PER_MS
+        while self.now_ns < end_ns:
+            self.now_ns = min(self.now_ns + _STALL_SLICE_NS, end_ns)
+            self._service.serve(self.now_ns)
+        self.tell("stall", ms * NS_PER_MS)
+        # A real driver, too, reads its sockets before it handles the deadlines.
+        for connection in list(self._connections.values()):
+            while self._read(connection):
+                pass
+        self.tell("tick")
+
+    def _advance_to(self, end_ns: int) -> None:
+        """Tick just before and after each deadline, to expose an early or late timer."""
+        while self._deadline_ns is not None:
+            before_ns = self._deadline_ns - _TIMER_TOLERANCE_NS
+            after_ns = self._deadline_ns + _TIMER_TOLERANCE_NS
+            if before_ns > max(end_ns, self.now_ns):
+                break
+            if before_ns > self.now_ns:
+                self._tick_at(before_ns)
+            self._tick_at(max(after_ns, self.now_ns))
+        if self.now_ns < end_ns:
+            self._tick_at(end_ns)
+
+    def _tick_at(self, now_ns: int) -> None:
+        self.now_ns = now_ns
+        self.tell("tick")
+
+    def _read(self, connection: Connection, piece_bytes: int = 0) -> bool:
+        """Report the next thing that has happened on a connection. Return whether there was one."""
+        serial, waiting = connection.serial, connection.to_client
+        if connection.holds_replies or serial not in self._connections:
+            return False
+        if waiting:
+            if not connection.is_reported:
+                connection.is_reported = True
+                self.tell("connected", serial)
+            size = max(piece_bytes, len(waiting) // 2) if piece_bytes else len(waiting)
+            connection.to_client = waiting[size:]
+            self.tell("receive", serial, waiting[:size].hex())
+        elif connection.is_closed:
+            self._service.forget(serial)
+            self.tell("cut", serial)
+        elif connection.host == HOST_NAME:
+            self._service.forget(serial)
+            self.tell("resolved", serial, ",".join(ADDRESSES))
+        else:
+            return False
+        return True
