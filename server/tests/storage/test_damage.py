@@ -161,20 +161,50 @@ def test_padding_is_ignored_only_before_a_later_group(seed: int) -> None:
     assert (held_of(opened), len(opened.store.notes)) == (life.held, 1)
 
 
-def test_the_spare_makes_room_for_the_copy_of_a_torn_write() -> None:
+@pytest.mark.parametrize("spare_bytes", [SMALL.first, SMALL.largest])
+def test_the_spare_makes_room_for_the_copy_of_a_torn_write(spare_bytes: int) -> None:
     directory, life = lived(3)
     begin(directory)
     last = tail(directory)
     directory.flip(segment_name(last.segment), last.begin + 2, 1)
     # A spare may be unfinished, so its bytes must not become part of the log.
     directory.create("spare", 0)
-    directory.write_at("spare", 0, b"?" * SMALL.largest)
+    directory.write_at("spare", 0, b"?" * spare_bytes)
     directory.room = directory.used
     opened = begin(directory)
     assert held_of(opened) == life.held
     (note,) = opened.store.notes
     assert "copied to /data/torn-" in note
     assert begin(directory).store.notes == []
+
+
+def torn_with_free_space(free_bytes: int) -> tuple[FaultyDirectory, Life]:
+    directory, life = lived(3)
+    begin(directory)
+    last = tail(directory)
+    directory.flip(segment_name(last.segment), last.begin + 2, 1)
+    directory.room = directory.used + free_bytes
+    return directory, life
+
+
+@pytest.mark.parametrize("segment_bytes", [SMALL.first, SMALL.first // 2, SMALL.first // 4])
+def test_the_segment_after_a_torn_write_shrinks_to_fit_the_disk(segment_bytes: int) -> None:
+    directory, life = torn_with_free_space(segment_bytes + SECTOR)
+    opened = begin(directory)
+    assert held_of(opened) == life.held
+    assert tail(directory).segment_bytes == segment_bytes
+    directory.room = None
+    for _ in range(10):
+        life.act(opened.store)
+    assert held_of(begin(directory)) == life.held
+
+
+def test_a_torn_write_without_room_for_any_segment_loses_nothing() -> None:
+    directory, life = torn_with_free_space(SECTOR)
+    with pytest.raises(OSError, match="No space left"):
+        begin(directory)
+    directory.room = None
+    assert held_of(begin(directory)) == life.held
 
 
 def test_torn_tails_are_kept_three_at_most() -> None:

@@ -62,7 +62,8 @@ _T = TypeVar("_T")
 class Sizes(NamedTuple):
     """Log segment sizes in bytes.
 
-    Segments start at `first` bytes, and double in size until they reach `largest`.
+    Segments start at `first` bytes, and double in size until they reach `largest`. On a full disk,
+    the segment after a torn write may be smaller.
     """
 
     first: int = 4 * MIB
@@ -347,9 +348,26 @@ class Store:
             # Continue in a new segment instead of overwriting the discarded tail of the log.
             # Otherwise, some of the discarded bytes could reappear after a crash.
             self._offset = self._capacity
+            self._make_spare_that_fits()
         encoder = self._begin_group(HARD_STATE_BYTES)
         encoder.hard_state(self._hard_state)
         self._finish_group(encoder)
+
+    def _make_spare_that_fits(self) -> None:
+        """Create the segment that follows a torn write, with a smaller size if the disk is full.
+
+        The deleted spare may have freed only `Sizes.first` bytes, and the copies took some of them.
+        """
+        first = self._sizes.first
+        for size in (first, align(first // 2)):
+            try:
+                self._make_spare(size)
+            except OSError as error:
+                if not is_full(error):
+                    raise
+            else:
+                return
+        self._make_spare(align(first // 4))
 
     def _copy_torn_write(self, torn: Torn) -> None:
         name = f"{TORN_PREFIX}{torn.segment:012d}-{torn.offset}"

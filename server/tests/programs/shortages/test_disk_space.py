@@ -27,7 +27,7 @@ from tests.programs.durable_servers import (
 from tests.programs.flood import acquire, cancel, flooder, long_keys
 from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import injected
-from tests.programs.servers import ADMIN, Cluster, Server, gauge, run, state
+from tests.programs.servers import ADMIN, Cluster, Server, gauge, released_server, run, state
 from tests.programs.small_disks import MIB, directory_bound, small_disk
 
 pytestmark = pytest.mark.slow
@@ -84,17 +84,21 @@ def test_a_full_disk_refuses_requests_until_there_is_space(
         assert answer(server, b"before") == answer(server, b"refused") == c.REPLY_TIMED_OUT
 
 
+@pytest.mark.parametrize(("disk_mib", "spare_mib"), [(64, 8), (32, 4)])
 def test_a_server_with_a_spare_starts_after_a_torn_write_on_a_full_disk(
-    program: list[str], tmp_path: Path
+    program: list[str], disk_mib: int, spare_mib: int, tmp_path: Path
 ) -> None:
+    data = tmp_path / "disk/data"
     with (
-        small_disk(tmp_path / "disk", 64) as disk,
-        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
+        small_disk(tmp_path / "disk", disk_mib) as disk,
+        durable([*disk.prefix, *program], data) as server,
     ):
         spare, segment = disk.inside / "data/spare", disk.inside / "data/wal-000000000001"
         assert answer(server, b"before") == c.REPLY_GRANTED
         fill_log(server, lambda: any(segment.read_bytes()[2 * MIB :][:8]))
-        eventually(lambda: spare.exists() and spare.stat().st_size == 8 * MIB, "there is a spare")
+        eventually(
+            lambda: spare.exists() and spare.stat().st_size == spare_mib * MIB, "there is a spare"
+        )
         server.kill()
         with segment.open("r+b") as file:
             file.seek(len(file.read().rstrip(b"\0")) + 100)
@@ -104,6 +108,11 @@ def test_a_server_with_a_spare_starts_after_a_torn_write_on_a_full_disk(
         assert "copied to" in server.logs(" warning data_dir ")
         assert answer(server, b"before") == c.REPLY_TIMED_OUT
         assert answer(server, b"after") == c.REPLY_GRANTED
+
+        server.kill()
+        with durable([*disk.prefix, *released_server("ff24fa34")], data) as older:
+            assert answer(older, b"before") == answer(older, b"after") == c.REPLY_TIMED_OUT
+            assert answer(older, b"after going back") == c.REPLY_GRANTED
 
 
 def test_a_start_without_space_for_the_directory_may_be_tried_again(

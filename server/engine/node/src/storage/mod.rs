@@ -70,6 +70,7 @@
 //!   and the operator gets a note. The torn bytes stay where they are: the log continues in a new
 //!   segment, whose first header says where the previous one ends. That segment and the copy need
 //!   free space, so the spare is deleted first. It can't be reused, because it may be unfinished.
+//!   If space is still short, the new segment gets a half or a quarter of the usual size.
 //!
 //! A start then syncs what it has read, and appends a group. From then on, damage to the recovered
 //! data lies before the last header. If a start crashes, the next one repeats its work.

@@ -27,7 +27,8 @@ const KEPT_TORN: usize = 3;
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
 
 /// Segments start at `first` bytes, and double in size until they reach `largest`. A group that
-/// needs more gets a segment of its own size.
+/// needs more gets a segment of its own size. On a full disk, the segment after a torn write may be
+/// smaller.
 #[derive(Clone, Copy)]
 pub struct Sizes {
     pub first: usize,
@@ -387,10 +388,25 @@ impl Store {
             // Treat the segment as full, to force a new one. If the discarded tail were
             // overwritten, parts of it could reappear after a crash.
             self.offset = self.capacity;
+            self.make_spare_that_fits()?;
         }
         let mut encoder = self.begin_group(HARD_STATE_BYTES)?;
         encoder.hard_state(self.hard_state);
         self.finish_group(encoder)
+    }
+
+    /// Create the segment that follows a torn write, with a smaller size if the disk is full. The
+    /// deleted spare may have freed only `Sizes::first` bytes, and the copies took some of them.
+    fn make_spare_that_fits(&self) -> io::Result<()> {
+        let make = |size| make_spare(&**self.directory(), &self.spare, size);
+        let first = self.sizes.first;
+        for size in [first, align(first / 2)] {
+            match make(size) {
+                Err(error) if is_full(&error) => {}
+                result => return result,
+            }
+        }
+        make(align(first / 4))
     }
 
     /// Copy torn bytes to a file for the operator. They leave the log, but this doesn't erase them
