@@ -198,7 +198,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} and slot {{ $labels.peer }} disagree about who holds which key. Keep the leader running."
+          summary: "{{ $labels.instance }} and slot {{ $labels.peer }} disagree about who holds which key, so a key may be granted twice."
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#replicas-differ
       - alert: TicketingNodeDown
         expr: ticketing_raft_peer_up == 0 unless on (job, instance) ticketing_raft_is_leader == 0

@@ -6,8 +6,8 @@ import re
 
 import pytest
 from hosts import Host, Site, eventually
+from recovery_steps import RESTORE, choose
 from runbooks import Reader, follows, starts_with_reference
-from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
 THERE, BACK = "upgrade.md#move-to-ticketingd", "upgrade.md#move-back"

@@ -6,8 +6,8 @@ import re
 
 import pytest
 from hosts import REFERENCE, TICKETINGD, Host, Setup, Site, eventually
+from recovery_steps import RESTORE, choose, files_of
 from runbooks import EMERGENCY, Reader, follows, on
-from test_runbooks_recovery import RESTORE, choose, files_of
 
 pytestmark = pytest.mark.slow
 SET_ASIDE = "nodes.md#set-a-data-directory-aside"

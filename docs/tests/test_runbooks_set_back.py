@@ -7,13 +7,23 @@ import re
 import pytest
 from alerting import Prometheus
 from hosts import REFERENCE, Host, Setup, Site, eventually
+from recovery_steps import HOUR_OF_TOKENS, choose, files_of, pause_s
 from runbooks import EMERGENCY, Reader, follows, on
-from test_runbooks_recovery import choose, files_of
 
 pytestmark = pytest.mark.slow
 CONFLICT = "nodes.md#if-the-leader-lacks-committed-entries"
 DIFFER = "troubleshooting.md#replicas-differ"
+RECOVER = "nodes.md#recover-from-a-difference"
+REPLACE = "nodes.md#replace-the-nodes-that-differ"
 ATTEMPTS = 10
+GROW_LOG = """python -c '
+import ticketing.sync
+
+with ticketing.sync.connect() as client:
+    for _ in range(500):
+        client.acquire("busy").release()
+'"""
+"""Writes more entries than an idle leader does during a test."""
 
 
 def stop_and_copy(*hosts: Host) -> None:
@@ -69,7 +79,69 @@ def test_the_node_with_the_complete_log_brings_its_tickets_back(site: Site, read
     assert site.is_refused("held")
 
 
-@follows(DIFFER)
+@on(EMERGENCY, Setup(REFERENCE))
+@follows(DIFFER, RECOVER)
+def test_recovery_from_a_reused_term_protects_the_keys_of_both_sides(
+    site: Site, reader: Reader
+) -> None:
+    a, b, c = hosts = site.cluster()
+    prometheus = Prometheus(site, reader)
+    # The history that gets lost must begin in a later term than both copies have.
+    for host in (c, b, a):
+        host.crash()
+    stop_and_copy(b, c)
+    site.start([a, b])
+    site.client_host.run(GROW_LOG)
+    site.take("forgotten", "--lease 1h")
+    eventually(lambda: a.status()["tickets"], "slot 0 has applied the grant")
+    term = term_of(a)
+    a.run("kill -STOP $(cat /var/lib/service/pid)")
+
+    def elect() -> bool:
+        has_used_the_term = term_of(b) >= term
+        for host in (b, c):
+            if host.is_running:
+                host.crash()
+            if has_used_the_term:
+                set_back(host)
+        site.start([b, c])
+        return term_of(b) == term
+
+    assert any(elect() for _ in range(ATTEMPTS))
+    highest = site.take("known", "--lease 1h") + HOUR_OF_TOKENS
+    site.start_job()
+    a.run("kill -CONT $(cat /var/lib/service/pid)")
+    prometheus.expect("TicketingReplicasDiffer")
+
+    (look,) = reader.blocks(DIFFER)
+    (leader,) = (host for host in hosts if "is_leader 1" in reader.run(look, host))
+    assert re.findall(r'peer="(\d)",result="different"} [1-9]', reader.run(look, leader)) == ["0"]
+    assert leader.status()["node"]["applied"] < a.status()["node"]["applied"]
+    assert "replicas_differ" in leader.log
+    assert "leader_changed" in leader.log.rpartition(" has started")[2]
+
+    stop, recover, join = reader.blocks(RECOVER)
+    others = [host for host in hosts if host is not leader]
+    reader.run(stop, *others)
+    choose(reader, leader, highest, grace="1h")
+    (floor,) = re.findall(r"its tokens are above (\d+)", reader.run(recover, leader))
+    assert int(floor) > highest
+    assert site.is_paused("forgotten")
+    reader.run(reader.use(join).replace(c.name, leader.name), *others)
+    site.use(hosts)
+    site.expect_job()
+    for host in hosts:
+        eventually(lambda it=host: re.search(r'"same"} [1-9]', reader.run(look, it)), "it compares")
+        assert not re.search(r'"different"} [1-9]', reader.run(look, host))
+
+    leader.crash()
+    assert site.is_paused("forgotten")
+    assert pause_s(site) > 3_000
+    tickets = site.leader().status()["tickets_listed"]
+    assert sorted(ticket["keys"] for ticket in tickets) == [["job"], ["known"]]
+
+
+@follows(DIFFER, REPLACE)
 def test_a_replica_that_differs_raises_an_alert_and_is_replaced(site: Site, reader: Reader) -> None:
     a, b, c = hosts = site.cluster()
     stop_and_copy(*hosts)
@@ -96,7 +168,8 @@ def test_a_replica_that_differs_raises_an_alert_and_is_replaced(site: Site, read
     site.start(hosts)
     Prometheus(site, reader).expect("TicketingReplicasDiffer")
     assert "replicas_differ" in a.log
-    look, stop = reader.blocks(DIFFER)
+    (look,) = reader.blocks(DIFFER)
+    (stop,) = reader.blocks(REPLACE)
 
     def peers(host: Host, result: str) -> list[str]:
         return re.findall(rf'peer="(\d)",result="{result}"}} [1-9]', reader.run(look, host))

@@ -6,8 +6,8 @@ import re
 
 import pytest
 from hosts import REFERENCE, TICKETINGD, Host, Site, eventually
+from recovery_steps import RESTORE, choose
 from runbooks import Reader, follows, on_both_servers
-from test_runbooks_recovery import RESTORE, choose
 
 pytestmark = pytest.mark.slow
 START, CHECK = "cluster.md#start-the-nodes", "cluster.md#check-the-cluster"

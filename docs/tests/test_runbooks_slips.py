@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from hosts import Site, eventually
+from recovery_steps import RECOVER, RESTORE, choose, dry_run, files_of
 from runbooks import Reader
-from test_runbooks_recovery import RECOVER, RESTORE, choose, dry_run, files_of
 
 pytestmark = pytest.mark.slow
 

@@ -236,6 +236,7 @@ class ClusterHost(Host):
         node, cluster = self.node, self.cluster
         self._see_first_snapshot()
         self._check_applied()
+        self._check_no_alarm()
         cluster.check_version(self)
         self.history.raft_checks.revealed(self.node_id, node.cluster_id)
         raft = node.raft
@@ -374,16 +375,21 @@ class ClusterHost(Host):
         self.cluster.disconnect(self, node_id)
 
     def compare_with(self, peer: ClusterHost) -> None:
-        """Give the node a peer's checksum. The ledger has checked both, so any alarm is false."""
+        """Give the node a peer's checksum."""
         if self.is_suspended or self.node.cluster_id != peer.node.cluster_id:
             return
         before, _ = self.node.compared
         self.node.peer_applied(peer.slot, peer.node.replica.index, peer.node.replica.checksum)
-        same, different = self.node.compared
-        if different:
-            raise Broken(f"{self.name} says that replicas differ, but they are equal")
+        self._check_no_alarm()
+        same, _ = self.node.compared
         if same > before:
             self.world.count("replicas compared")
+
+    def _check_no_alarm(self) -> None:
+        """The ledger checks every replica, so a difference that a node counts is a false alarm."""
+        _, different = self.node.compared
+        if different:
+            raise Broken(f"{self.name} says that replicas differ, but they are equal")
 
     def receive(self, sender: int, data: bytes) -> None:
         """Receive a frame from a peer. The frame is sometimes split across two socket reads."""

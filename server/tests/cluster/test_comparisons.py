@@ -7,12 +7,12 @@ from ticketing_server.cluster.comparisons import Comparisons
 from ticketing_server.cluster.entries import encode_noop
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION, Limits
-from ticketing_server.raft.messages import BATCH, NOOP, Entry
+from ticketing_server.raft.messages import BATCH, NOOP, AppendReply, Entry
 from ticketing_server.table import batches
 from ticketing_server.table.link import Link
 from ticketing_spec.codec import encode
 
-from tests.cluster.node_network import SECOND, TABLES
+from tests.cluster.node_network import SECOND, TABLES, founded
 from tests.dispatcher.dispatcher_driver import SPEC
 
 RELEASED_CHECKSUMS = {1: "a19eb8c5b0d21e471d223462889ba42a", 2: "3af25c67614bd8c059f2ed12a4b6cc86"}
@@ -38,6 +38,50 @@ def test_a_report_that_a_snapshot_has_passed_is_dropped() -> None:
     replica.index = 6
     comparisons.check(replica)
     assert (comparisons.awaited, comparisons.same, comparisons.different) == ({}, {}, {})
+
+
+def test_a_report_is_dropped_when_its_peer_disconnects() -> None:
+    network = founded()
+    leader = network.leader()
+    gone, connected = leader.followers()
+    for peer in (gone, connected):
+        leader.node.peer_applied(peer.slot, leader.node.replica.index + 1, b"another checksum")
+    network.crash(gone)
+    leader.welcome()
+    network.run(SECOND)
+    assert leader.node.comparisons.different == {connected.slot: 1}
+
+
+@pytest.mark.parametrize(
+    ("entries_ahead", "terms_ahead", "accepted", "differences"),
+    [
+        pytest.param(1, 0, True, 1, id="beyond the log"),
+        pytest.param(0, 0, True, 0, id="end of the log"),
+        pytest.param(1, -1, True, 0, id="earlier term"),
+        pytest.param(1, 1, True, 0, id="later term"),
+        pytest.param(1, 0, False, 0, id="rejected"),
+    ],
+)
+def test_a_leader_counts_an_accepted_index_beyond_its_log_as_a_difference(
+    entries_ahead: int, terms_ahead: int, accepted: bool, differences: int
+) -> None:
+    network = founded()
+    leader = network.leader()
+    follower = leader.followers()[0]
+    reply = AppendReply(
+        sender=follower.node_id,
+        to=leader.node_id,
+        term=leader.node.raft.term + terms_ahead,
+        accepted=accepted,
+        index=leader.node.raft.log.last_index + entries_ahead,
+        hint_index=0,
+        hint_term=0,
+        round=0,
+    )
+    leader.node.step(reply, network.now)
+    network.run(SECOND)
+    assert leader.node.comparisons.different[follower.slot] == differences
+    assert not any(host.stop for host in network.hosts)
 
 
 def every_reply(replica: Replica, version: int) -> list[bytes]:

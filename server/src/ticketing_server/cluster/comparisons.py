@@ -26,6 +26,17 @@ class Comparisons:
         self.awaited.setdefault(slot, (index, checksum))
         self.check(replica)
 
+    def found_ahead(self, slot: int) -> None:
+        """Count a difference, because a peer has committed entries that its leader lacks.
+
+        Checksums would show it only if the leader's log ever grew as long as the peer's.
+        """
+        self.different[slot] += 1
+
+    def forget(self, slot: int) -> None:
+        """Drop a disconnected peer's report, so that the slot's next node isn't blamed for it."""
+        self.awaited.pop(slot, None)
+
     def check(self, replica: Replica) -> None:
         """Compare the reports of the replica's last entry, and forget those of earlier ones."""
         for slot, (index, checksum) in list(self.awaited.items()):

@@ -39,6 +39,7 @@ from ticketing_server.raft.core import FOUNDING_TERM, Raft
 from ticketing_server.raft.messages import (
     COPIED_TERM,
     NOOP,
+    AppendReply,
     Entry,
     InstallSnapshot,
     Message,
@@ -160,6 +161,23 @@ class ClusterNode:
         self.raft.step(message, now_ns)
         if self.raft.is_reverted and isinstance(message, Reverted) and message.term == COPIED_TERM:
             self._stop = Stop(stop_files.REASONS[stop_files.COPIED], stop_files.COPIED)
+        if self._accepts_beyond_log(message) and (hello := self.members.hellos.get(message.sender)):
+            self.comparisons.found_ahead(hello.slot)
+
+    def _accepts_beyond_log(self, message: Message) -> bool:
+        """Return whether a message proves that this leader lacks committed entries.
+
+        A follower accepts only what its leader has sent, or else its own commit index. A leader's
+        log never shrinks during its term.
+        """
+        raft = self.raft
+        return (
+            isinstance(message, AppendReply)
+            and message.index > raft.log.last_index
+            and message.accepted
+            and message.term == raft.term
+            and raft.role == LEADER
+        )
 
     def receiving(self, node_id: int) -> None:
         """Record that part of a peer's entries or snapshot has arrived. This needs no turn."""
@@ -240,6 +258,8 @@ class ClusterNode:
 
     def peer_down(self, node_id: int, now_ns: int) -> None:
         """Record that a peer has disconnected. Messages in flight may be lost."""
+        if hello := self.members.hellos.get(node_id):
+            self.comparisons.forget(hello.slot)
         self.members.down(node_id)
 
     def synced(self, number: int, now_ns: int) -> None:

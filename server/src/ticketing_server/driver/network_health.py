@@ -25,9 +25,9 @@ _MTU = (
     "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels"
 )
 _DIFFER = (
-    "this node and that peer have different lock tables after the same log entry, so a change of"
-    " leader may grant keys that are still held. Keep the leader running, and replace each node"
-    " that differs from it, one at a time"
+    "this node and that peer disagree about who holds which key, so the cluster may grant keys that"
+    " are still held. Unless all leases from earlier leaders have ended, recover the cluster with"
+    " --restart-grace and --tokens-above; see 'Replicas differ' in the troubleshooting guide"
 )
 
 LogEvent = Callable[[str, str, dict[str, Any], str], None]

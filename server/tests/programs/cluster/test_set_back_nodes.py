@@ -23,6 +23,7 @@ from tests.programs.servers import (
     Server,
     comparisons,
     expect_equal_replicas,
+    gauge,
     released_server,
     state,
     status,
@@ -30,6 +31,8 @@ from tests.programs.servers import (
 
 KEYS = [b"key %d" % number for number in range(10)]
 ATTEMPTS = 10
+LOST_ENTRIES = 500
+"""An idle leader doesn't write this many entries during a test."""
 
 
 @pytest.fixture
@@ -127,6 +130,79 @@ def test_replicas_that_differ_are_reported_and_stay_ready(cluster: Cluster) -> N
         assert comparisons(cluster.nodes[slot], "different", peer=0)
         assert not comparisons(cluster.nodes[slot], "different", peer=3 - slot)
     wait_until_ready(*cluster.nodes)
+
+
+def grow_log(leader: Server, entries: int) -> None:
+    with flooder(leader) as client:
+        for _ in range(entries):
+            client.execute([acquire(1, b"busy", wait_ms=0)])
+
+
+def term_of(node: Server) -> int:
+    return status(node)["node"]["term"]
+
+
+def lose_a_long_history(cluster: Cluster) -> Server:
+    """Let slots 1 and 2 reuse a term that only slot 0 remembers, and return their leader."""
+    kill_all(cluster)
+    copy_directories(cluster, 1, 2)
+    cluster.launch(0, 1)
+    grow_log(cluster.leading(), LOST_ENTRIES)
+    grant(cluster, KEYS)
+    term = term_of(cluster.nodes[0])
+    cluster.nodes[0].send_signal(signal.SIGSTOP)
+
+    def elect() -> bool:
+        has_used_the_term = term_of(cluster.nodes[1]) >= term
+        for node in cluster.nodes[1:]:
+            node.kill()
+        if has_used_the_term:
+            set_back(cluster, 1, 2)
+        cluster.launch(1, 2)
+        wait_until_ready(*cluster.nodes[1:])
+        return term_of(cluster.nodes[1]) == term
+
+    assert any(elect() for _ in range(ATTEMPTS))
+    (leader,) = (node for node in cluster.nodes[1:] if gauge(node, "raft_is_leader"))
+    cluster.nodes[0].send_signal(signal.SIGCONT)
+    eventually(lambda: gauge(leader, "raft_peer_up") == 2, "slot 0 is connected")
+    return leader
+
+
+def wait_for_equal_reports(node: Server, peer: int | None = None) -> None:
+    goal = comparisons(node, "same", peer) + 3
+    eventually(lambda: comparisons(node, "same", peer) >= goal, "the replicas are compared")
+
+
+@pytest.mark.slow
+def test_a_leader_reports_a_follower_that_is_ahead_of_its_log(cluster: Cluster) -> None:
+    leader = lose_a_long_history(cluster)
+    assert "recover" in leader.logs("error replicas_differ slot=0")
+    assert state(leader)[0] < state(cluster.nodes[0])[0]
+    # The alert needs a count that keeps rising.
+    count = comparisons(leader, "different", peer=0)
+    eventually(lambda: comparisons(leader, "different", peer=0) > count, "the count rises")
+    assert not any(comparisons(leader, "different", peer=slot) for slot in (1, 2))
+    wait_until_ready(*cluster.nodes)
+
+
+@pytest.mark.slow
+def test_a_new_node_is_not_blamed_for_the_report_of_the_old_one(cluster: Cluster) -> None:
+    leader = lose_a_long_history(cluster)
+    others = cluster.nodes[1:]
+    # Slot 0 reports as often as the healthy follower does.
+    wait_for_equal_reports(leader)
+    reported_index, _ = state(cluster.nodes[0])
+    cluster.nodes[0].kill()
+    eventually(lambda: all(gauge(node, "raft_peer_up") == 1 for node in others), "slot 0 is gone")
+    before = [comparisons(node, "different") for node in others]
+
+    cluster.wipe(0)
+    cluster.launch(0)
+    grow_log(cluster.leading(), reported_index)
+    for node in others:
+        wait_for_equal_reports(node, peer=0)
+    assert [comparisons(node, "different") for node in others] == before
 
 
 @contextmanager

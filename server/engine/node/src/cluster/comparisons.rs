@@ -25,6 +25,17 @@ impl Comparisons {
         self.check(replica);
     }
 
+    /// Count a difference, because a peer has committed entries that its leader lacks. Checksums
+    /// would show it only if the leader's log ever grew as long as the peer's.
+    pub(super) fn found_ahead(&mut self, slot: u8) {
+        *self.different.entry(slot).or_default() += 1;
+    }
+
+    /// Drop a disconnected peer's report, so that the slot's next node isn't blamed for it.
+    pub(super) fn forget(&mut self, slot: u8) {
+        self.awaited.remove(&slot);
+    }
+
     /// Compare the reports of the replica's last entry, and forget those of earlier ones.
     pub(super) fn check(&mut self, replica: &Replica) {
         self.awaited.retain(|&slot, &mut (index, checksum)| {

@@ -189,6 +189,24 @@ impl<S> ClusterNode<S> {
         {
             self.stop = Some(StopFile::Copied.into());
         }
+        if self.accepts_beyond_log(message) {
+            if let Some(hello) = self.members.hello_of(message.sender) {
+                self.comparisons.found_ahead(hello.slot);
+            }
+        }
+    }
+
+    /// Return whether a message proves that this leader lacks committed entries. A follower accepts
+    /// only what its leader has sent, or else its own commit index. A leader's log never shrinks
+    /// during its term.
+    fn accepts_beyond_log(&self, message: &Message) -> bool {
+        let Body::AppendReply(reply) = &message.body else {
+            return false;
+        };
+        reply.index > self.raft.log.last_index()
+            && reply.accepted
+            && message.term == self.raft.term
+            && self.raft.is_leader()
     }
 
     /// Record that part of a peer's entries or snapshot has arrived. This needs no turn.
@@ -293,6 +311,9 @@ impl<S> ClusterNode<S> {
     }
 
     pub fn peer_down(&mut self, node_id: u64) {
+        if let Some(hello) = self.members.hello_of(node_id) {
+            self.comparisons.forget(hello.slot);
+        }
         self.members.down(&mut self.raft, node_id);
     }
 
