@@ -20,7 +20,7 @@ def seconds(ms):
 def outcome_of(error):
     if isinstance(error, ticketing.LostError):
         return f"lost {error.reason.value}"
-    if isinstance(error, ticketing.WaitTimeoutError) and error.ended_by_server:
+    if error.kind == "timeout" and error.ended_by_server:
         return "timeout by_server"
     return error.kind
 

@@ -13,7 +13,9 @@ from ticketing_conformance.streams import the_spec
 _OUTCOMES = {
     "open": "ok connection",
     "close": "ok",
-    "acquire": "ticket timeout lost auth closed connection invalid_argument overloaded protocol",
+    "acquire": (
+        "ticket held timeout lost auth closed connection invalid_argument overloaded protocol"
+    ),
     "release": "ok lost auth",
     "extend": "ok lost not_held auth connection",
     "hand_over": "reference lost not_held",

@@ -37,11 +37,14 @@ def _are_alike(one: Effect, other: Effect) -> bool:
 
 
 def _visible_effects(line: str, answer: str) -> list[Effect]:
+    """Leave out the closing of a connection that has ended, and a dial that is given up at once."""
+    effects = effects_in(answer)
+    dropped = {effect[1] for effect in effects if effect[0] == "drop"}
+    unseen = {effect[1] for effect in effects if effect[0] == "dial"} & dropped
     match line.split():
         case [_, "cut" | "resolved", serial, *_]:
-            return [effect for effect in effects_in(answer) if effect != ["drop", serial]]
-        case _:
-            return effects_in(answer)
+            unseen.add(serial)
+    return [it for it in effects if it[0] not in ("dial", "drop") or it[1] not in unseen]
 
 
 def _kinds(effects: list[Effect]) -> str:

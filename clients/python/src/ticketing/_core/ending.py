@@ -240,12 +240,16 @@ class Ending:
             if request.op not in ALWAYS_RESENT:
                 self._abort_request(request, error, now_ns)
                 continue
+            keep_ms = max(request.lease_ms, c.CLIENT_AUTH_RETRY_FOR_MS_MIN)
+            keep_until_ns = request.called_ns + keep_ms * NS_PER_MS
             if request.op == c.OP_RELEASE:
                 assert request.ticket is not None
                 self._tickets.notify_release_waiters(request.ticket, error)
-            keep_ms = max(request.lease_ms, c.CLIENT_AUTH_RETRY_FOR_MS_MIN)
-            if now_ns >= request.called_ns + keep_ms * NS_PER_MS:
-                self._deadlines.set(request, None)
+                # The ticket may have been extended by more than its own lease.
+                keep_until_ns = max(keep_until_ns, request.ticket.expires_ns)
+            if now_ns >= keep_until_ns:
+                if request.op == c.OP_RELEASE and not request.settled:
+                    self._tickets.complete_release(request, error, now_ns)
                 del self._requests.pending[request.id]
         return bool(self._requests.pending)
 

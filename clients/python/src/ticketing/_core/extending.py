@@ -21,7 +21,7 @@ from ticketing._core.settings import CoreSettings
 from ticketing._core.tickets import TicketTable, lost_error, name_of, not_held_error
 from ticketing._wire import constants_gen as c
 from ticketing._wire.frames import extend_frame
-from ticketing.errors import LostReason, NotHeldError, ReplyTimeoutError, TicketingError
+from ticketing.errors import LostReason, NotHeldError, TicketingError
 
 
 class Extending:
@@ -63,7 +63,9 @@ class Extending:
         error = self._not_usable(ticket, now_ns)
         if error is not None:
             self._requests.settle(request, None, error)
-        elif ticket.extending is not None:
+            return request
+        self._start_timeout(request)
+        if ticket.extending is not None:
             ticket.deferred.append(request)
         else:
             self._issue(ticket, request, now_ns)
@@ -102,14 +104,17 @@ class Extending:
         if ticket.state is not CONFIRMING:
             request.purpose = Purpose.RENEWAL
             request.lease_ms = ticket.lease_ms if ticket.auto_extend else c.LEASE_MS_MIN
+        self._start_timeout(request)
         self._issue(ticket, request, now_ns)
+
+    def _start_timeout(self, request: Request) -> None:
+        request.timeout_at_ns = request.called_ns + self._settings.reply_timeout_ms * NS_PER_MS
+        self._deadlines.set(request, request.timeout_at_ns)
 
     def _issue(self, ticket: HeldTicket, request: Request, now_ns: int) -> None:
         request.id = self._requests.take_id()
         request.frame = extend_frame(request.id, ticket.token, request.lease_ms, ticket.keys[0])
-        request.timeout_at_ns = request.called_ns + self._settings.reply_timeout_ms * NS_PER_MS
         ticket.extending = request
-        self._deadlines.set(request, request.timeout_at_ns)
         self._requests.issue(request, now_ns)
 
     def on_extended(self, request: Request, lease_ms: int, now_ns: int) -> None:
@@ -176,9 +181,6 @@ class Extending:
             if request.settled:
                 continue
             error = self._not_usable(ticket, now_ns)
-            timeout_at_ns = request.called_ns + self._settings.reply_timeout_ms * NS_PER_MS
-            if error is None and now_ns >= timeout_at_ns:
-                error = ReplyTimeoutError("an earlier extend was not answered in time")
             if error is not None:
                 self._requests.settle(request, None, error)
             else:
