@@ -137,16 +137,18 @@ func (c *core) timeOutIfOverdue(r *request, nowNs int64) bool {
 // Release and cancel requests stay queued, because the client may still have tickets or waiters to
 // remove from a server.
 func (c *core) onAuthFailure(err *Error, nowNs int64) {
+	// The queued extends fail first, or aborting the one in flight would send the next.
+	for _, t := range c.tickets.inOrder() {
+		c.tickets.failDeferred(t, err)
+		if t.acquire != nil { // It was granted, but not yet delivered.
+			c.abortRequest(t.acquire, err, nowNs)
+		}
+	}
 	for _, r := range c.requests.inOrder() {
 		if r.op == wire.OpRelease {
 			c.tickets.notifyReleaseWaiters(r.ticket, cmp.Or[error](r.ticket.releaseErr, err))
 		} else if r.op != wire.OpCancel && !r.settled {
 			c.abortRequest(r, err, nowNs)
-		}
-	}
-	for _, t := range c.tickets.inOrder() {
-		if t.acquire != nil { // It was granted, but not yet delivered.
-			c.abortRequest(t.acquire, err, nowNs)
 		}
 	}
 }

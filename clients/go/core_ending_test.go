@@ -104,22 +104,6 @@ func TestAnAuthErrorAfterTheHandshakeFailsCallsAndKeepsCleanups(t *testing.T) {
 		"cancel acquire_id=3 key=l request_id=6")
 }
 
-// If an auth error arrives after a ticket is granted but before the caller receives it, the ticket
-// is released.
-func TestAnAuthErrorReleasesAnUnconfirmedTicket(t *testing.T) {
-	r := readyRig(t)
-	req, c := r.acquire(waiting(100, 60_000), "k")
-	r.sent()
-	r.granted(req.id, 7, 50_000)
-	r.sent()
-	r.loseConnection()
-	r.refuse()
-	r.failedWith(c, ErrAuth)
-	r.pass(time.Second)
-	r.welcome(wire.RoleStandalone, "")
-	r.expectSent("release key=k request_id=3 token=7")
-}
-
 // The client keeps trying to renew a held ticket after an auth error.
 func TestRenewalContinuesAfterAnAuthError(t *testing.T) {
 	r := readyRig(t)

@@ -189,6 +189,10 @@ func (t *requestTable) fail(r *request, err error) { t.settle(r, outcome{err: er
 // obsolete requests, meaning those whose ticket or waiter must already have expired on the server.
 func (t *requestTable) hasPendingCleanup(nowNs int64) bool {
 	for _, r := range t.pending {
+		// After a stall, a release may not have timed out yet. It stays, so that a close can end it.
+		if r.op == wire.OpRelease && !r.settled {
+			continue
+		}
 		untilNs := r.calledNs + max(int64(r.leaseMs), wire.ClientAuthRetryForMsMin)*nsPerMs
 		if r.ticket != nil {
 			untilNs = max(untilNs, r.ticket.expiresNs) // It may have been extended by more than its lease.

@@ -292,6 +292,11 @@ func (tt *ticketTable) failExtends(t *heldTicket, err error) {
 		tt.core.requests.withdraw(t.extending)
 		t.extending = nil
 	}
+	tt.failDeferred(t, err)
+}
+
+// failDeferred fails the extend calls that are queued behind the one in flight.
+func (tt *ticketTable) failDeferred(t *heldTicket, err error) {
 	for _, r := range t.deferred {
 		tt.core.requests.fail(r, err)
 	}
@@ -346,10 +351,8 @@ func (tt *ticketTable) sendRelease(t *heldTicket, nowNs int64) {
 	} else {
 		tt.remove(t, releasing, nil)
 		if len(t.deferred) > 0 {
-			inFlight := t.extending // The extend precedes the release and gets its own reply.
-			t.extending = nil
-			tt.failExtends(t, newError(KindNotHeld, "the ticket for %s was released", quoted(t.shownKeys)))
-			t.extending = inFlight
+			// The extend in flight precedes the release and gets its own reply.
+			tt.failDeferred(t, newError(KindNotHeld, "the ticket for %s was released", quoted(t.shownKeys)))
 		}
 	}
 	r := tt.core.newRequest(wire.OpRelease, nil, nowNs)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -54,6 +55,11 @@ type testServer struct {
 var shared *testServer
 
 func TestMain(m *testing.M) {
+	flag.Parse()
+	if *isReplayer {
+		replay(os.Stdin, os.Stdout)
+		return
+	}
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	// Keep the developer's environment variables from affecting the clients and servers under test.
 	for _, variable := range os.Environ() {
