@@ -95,8 +95,8 @@ test("REQ-CONNECT-AUTHKEEP: acquires that were sent are cancelled, others never 
 
 test("REQ-CONNECT-AUTHRETRY: a cleanup is retried each second, for its lease or at least 40 s", () => {
   for (const [leaseMs, rounds] of [
-    [10_000, 40],
-    [90_000, 90],
+    [10_000, 41],
+    [90_000, 91],
   ]) {
     for (const left of ["release", "cancel"]) {
       const rig = new Rig().ready();

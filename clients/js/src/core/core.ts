@@ -317,7 +317,8 @@ export class ClientCore {
       if (acquire !== undefined) waiting.push(acquire);
     }
     for (const request of waiting) {
-      if (!request.settled) this.#ending.timeOutIfOverdue(request, nowMs);
+      // Any other overdue wait is left to its timer, which allows for stalls.
+      if (request.isInOverrun && !request.settled) this.#ending.timeOutIfOverdue(request, nowMs);
     }
     this.#link.scheduleReconnect(nowMs);
   }

@@ -10,7 +10,6 @@ import {
   WaitTimeoutError,
 } from "../errors.js";
 import {
-  CLIENT_AUTH_RETRY_MS,
   CLIENT_WAIT_OVERRUN_MS,
   OP_ACQUIRE_LIMITED,
   OP_CANCEL,
@@ -137,6 +136,7 @@ export class Ending {
       const text = `no answer within ${seconds} s (${this.#whyUnanswered()})`;
       this.abortRequest(request, new ReplyTimeoutError(text, { cause: this.link.failure }), nowMs);
     } else if (!this.timeOutIfOverdue(request, nowMs)) {
+      request.isInOverrun = true;
       this.deadlines.setTimeout(request, request.timeoutAtMs + CLIENT_WAIT_OVERRUN_MS);
     }
   }
@@ -188,7 +188,7 @@ export class Ending {
         this.abortRequest(request, error, nowMs);
       }
     }
-    return this.requests.pruneCleanups(nowMs + CLIENT_AUTH_RETRY_MS);
+    return this.requests.pruneCleanups(nowMs);
   }
 
   // Closing the client.

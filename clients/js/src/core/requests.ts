@@ -71,6 +71,8 @@ export class Request {
   /** The time at which to log a warning about a long wait. */
   warnMs = NEVER;
   hasWaitedLong = false;
+  /** Whether the wait is over, and only remains for the server to report the timeout. */
+  isInOverrun = false;
   /** For an extend request that waits behind another, the total of all stalls when it was made. */
   deferredAtStallMs = 0;
   dueMs = NEVER;
@@ -171,13 +173,15 @@ export class RequestTable {
   }
 
   /**
-   * Discards release and cancel requests whose retry period ends before the next connection attempt
-   * (at `nextRoundMs`). Returns whether any release or cancel requests remain.
+   * Discards release and cancel requests whose retry period is over. Returns whether any release or
+   * cancel requests remain.
    */
-  pruneCleanups(nextRoundMs: number): boolean {
+  pruneCleanups(nowMs: number): boolean {
     for (const request of this.pending.values()) {
+      // After a stall, a release may not have timed out yet. It stays, so that a close can end it.
+      if (request.op === OP_RELEASE && !request.settled) continue;
       const endMs = request.calledMs + Math.max(request.leaseMs, CLIENT_AUTH_RETRY_FOR_MS_MIN);
-      if (isCleanup(request.op) && endMs <= nextRoundMs) this.remove(request);
+      if (isCleanup(request.op) && endMs <= nowMs) this.remove(request);
     }
     return this.#pendingCleanups > 0;
   }

@@ -26,9 +26,9 @@ export class Backoff {
     this.#step = 0;
   }
 
-  /** Caps the next reconnect delay at the shortest back-off interval. */
+  /** Sets the next reconnect delay to the shortest back-off interval. */
   shorten(): void {
-    this.#step = Math.min(this.#step, 1);
+    this.#step = 1;
   }
 
   /** Returns the delay before the endpoints are tried again. The first delay after a reset is 0. */
@@ -41,7 +41,9 @@ export class Backoff {
       CLIENT_BACKOFF_MS_MAX,
     );
     this.#drawn += 1;
-    const hash = createHash("sha256").update(this.seed).update(`back-off ${this.#drawn}`);
+    const count = Buffer.alloc(8);
+    count.writeBigUInt64BE(BigInt(this.#drawn));
+    const hash = createHash("sha256").update(this.seed).update("back-off").update(count);
     const part = hash.digest().readUInt32BE() / 2 ** 32;
     return baseMs * (1 + (CLIENT_BACKOFF_JITTER_PERCENT / 100) * (2 * part - 1));
   }
