@@ -178,8 +178,7 @@ module Ticketing
       notify(:disconnected, address:, reason:)
       @requests.drop_abandoned
       finish_close_if_drained(now_ns)
-      waiting = @requests.in_order + @tickets.in_order.filter_map(&:acquire)
-      waiting.each { |request| time_out_if_overdue(request, now_ns) if request.acquire? && !request.settled }
+      end_overruns(now_ns)
     end
 
     # Called when every endpoint has been tried without success. If authentication failed, the

@@ -102,7 +102,7 @@ module Ticketing
       elsif !request.acquire? || request.wait_ms == WAIT_MS_TRY
         abort_request(request, no_reply, now_ns)
       elsif !time_out_if_overdue(request, now_ns)
-        @deadlines.set(request, request.timeout_at_ns + (CLIENT_WAIT_OVERRUN_MS * NS_PER_MS))
+        @deadlines.set(request, overrun_end_ns(request))
       end
     end
 
@@ -136,10 +136,26 @@ module Ticketing
       true
     end
 
+    def overrun_end_ns(request)
+      request.timeout_at_ns + (CLIENT_WAIT_OVERRUN_MS * NS_PER_MS)
+    end
+
+    # After a disconnect, ends the waits that only remain for the server to report the timeout. Any
+    # other overdue wait is left to its timer, which allows for stalls.
+    def end_overruns(now_ns)
+      waiting = @requests.in_order.select(&:acquire?) + @tickets.in_order.filter_map(&:acquire)
+      waiting.each { |request| time_out_if_overdue(request, now_ns) if request.due_ns == overrun_end_ns(request) }
+    end
+
     # Called when the servers reject the client's secret. All pending calls fail. Release and cancel
     # requests stay queued, because the client may still have tickets or waiters to remove from the
     # servers.
     def on_auth_failure(error, now_ns)
+      # The queued extends fail first, or aborting the one in flight would send the next.
+      @tickets.in_order.each do |ticket|
+        @tickets.fail_deferred(ticket, error)
+        abort_request(ticket.acquire, error, now_ns) if ticket.acquire
+      end
       @requests.in_order.each do |request|
         if request.op == OP_RELEASE
           @tickets.notify_release_waiters(request.ticket, error)
@@ -147,7 +163,6 @@ module Ticketing
           abort_request(request, error, now_ns)
         end
       end
-      @tickets.in_order.filter_map(&:acquire).each { |request| abort_request(request, error, now_ns) }
     end
 
     # Called when the client closes. Marks all tickets as lost and fails all pending calls. Then

@@ -9,10 +9,11 @@ module Ticketing
       request = Request.new(OP_EXTEND, call, now_ns)
       request.ticket = ticket
       request.lease_ms = lease_ms
-      if (error = not_usable(ticket, now_ns)) then @core.requests.fail(request, error)
-      elsif ticket.extending then ticket.deferred << request
+      if (error = not_usable(ticket, now_ns))
+        @core.requests.fail(request, error)
       else
-        issue_extend(ticket, request, now_ns)
+        start_timeout(request)
+        ticket.extending ? ticket.deferred << request : issue_extend(ticket, request, now_ns)
       end
       request
     end
@@ -67,6 +68,11 @@ module Ticketing
       send_next_deferred(ticket, now_ns)
     end
 
+    # Fails the extend calls that are queued behind the one in flight.
+    def fail_deferred(ticket, error)
+      @core.requests.fail(ticket.deferred.shift, error) until ticket.deferred.empty?
+    end
+
     # Immediately stops managing the ticket and returns a reference that another client can use to
     # adopt it. If an extend request is in flight, the client neither waits for its reply nor
     # resends it.
@@ -101,15 +107,19 @@ module Ticketing
       request.ticket = ticket
       request.lease_ms = lease_ms
       request.purpose = purpose
+      start_timeout(request)
       issue_extend(ticket, request, now_ns)
+    end
+
+    def start_timeout(request)
+      request.timeout_at_ns = request.called_ns + @core.settings.reply_timeout_ns
+      @core.deadlines.set(request, request.timeout_at_ns)
     end
 
     def issue_extend(ticket, request, now_ns)
       request.id = @core.requests.take_id
       request.frame = Wire::Frames.extend_lease(request.id, ticket.token, request.lease_ms, ticket.keys.first)
-      request.timeout_at_ns = request.called_ns + @core.settings.reply_timeout_ns
       ticket.extending = request
-      @core.deadlines.set(request, request.timeout_at_ns)
       @core.requests.issue(request, now_ns)
     end
 
@@ -121,9 +131,6 @@ module Ticketing
         next if request.settled
 
         error = not_usable(ticket, now_ns)
-        if error.nil? && now_ns >= request.called_ns + @core.settings.reply_timeout_ns
-          error = ConnectionError.new('an earlier extend was not answered in time')
-        end
         error ? @core.requests.fail(request, error) : issue_extend(ticket, request, now_ns)
       end
       schedule_deadline(ticket)

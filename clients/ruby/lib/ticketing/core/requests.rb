@@ -145,6 +145,9 @@ module Ticketing
     # Discards the requests whose ticket or waiter must already have expired on the server.
     def prune_cleanups(now_ns)
       in_order.each do |request|
+        # After a stall, a release may not have timed out yet. It stays, so that a close can end it.
+        next if request.op == OP_RELEASE && !request.settled
+
         for_ms = [request.lease_ms || 0, CLIENT_AUTH_RETRY_FOR_MS_MIN].max
         # If the ticket was extended, its remaining time may be longer than its original lease.
         end_ns = [request.called_ns + (for_ms * Core::NS_PER_MS), request.ticket&.expires_ns || 0].max

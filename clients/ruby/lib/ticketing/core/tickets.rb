@@ -229,10 +229,11 @@ module Ticketing
     end
 
     # Delivers a result to every caller that is waiting for the ticket to be released. This can
-    # happen before the server has answered the release request.
+    # happen before the server has answered the release request. If the ticket was lost before its
+    # release, the loss outranks `error`.
     def notify_release_waiters(ticket, error)
       calls = ticket.release_waiters
-      @core.settle_call(calls.shift, error:) until calls.empty?
+      @core.settle_call(calls.shift, error: ticket.release_error || error) until calls.empty?
     end
 
     # Marks all tickets as lost when the client shuts down. If `released_later` is true, the client
@@ -322,8 +323,7 @@ module Ticketing
         @core.requests.withdraw(extending)
         ticket.extending = nil
       end
-      ticket.deferred.each { |request| @core.requests.fail(request, error) }
-      ticket.deferred = []
+      fail_deferred(ticket, error)
     end
 
     # Stops tracking a ticket that is no longer held, and records its new state.
