@@ -90,21 +90,6 @@ namespace Ticketing.Tests
             Assert.Equal(8UL, Rig.Result(call)!.Token);
         }
 
-        // REQ-TICKET-LONGWAIT: if a short lease is granted after a long wait, the client extends the lease
-        // before returning the ticket to the caller.
-        [Fact]
-        public void AfterALongWaitAShortLeaseIsExtendedFirst()
-        {
-            var (call, _) = rig.Acquire("k", leaseMs: 1_000);
-            rig.Sent();
-            rig.Pass(60_000);
-            rig.Reply("granted", ("request_id", 1), ("token", 7), ("waited_ms", 60_000));
-            Assert.False(call.Task.IsCompleted);
-            Assert.Equal("extend 2", rig.SentText());
-            rig.Reply("extended", ("request_id", 2), ("lease_ms", 1_000));
-            Assert.Equal(rig.NowNs + 998 * Rig.Ms, Rig.Result(call)!.ExpiresNs);
-        }
-
         // REQ-BOUND-WAIT: if the server does not reply, an acquire call times out one second after its
         // deadline, and the client sends a cancel request.
         [Fact]

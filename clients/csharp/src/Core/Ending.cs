@@ -135,17 +135,19 @@ namespace Ticketing.Core
         /// must still be removed.</remarks>
         private void OnAuthFailure(Failure failure, long nowNs)
         {
+            foreach (var ticket in Tickets.InOrder())
+            {
+                // Queued extends fail first. Otherwise, aborting the one in flight would send the next.
+                Tickets.FailDeferred(ticket, failure);
+                if (ticket.Acquire != null) // It was granted, but not yet delivered.
+                    AbortRequest(ticket.Acquire, failure, nowNs);
+            }
             foreach (var request in Requests.InOrder())
             {
                 if (request.Op == OpRelease)
                     Tickets.NotifyReleaseWaiters(request.Ticket!, failure);
                 else if (request.Op != OpCancel && !request.IsSettled)
                     AbortRequest(request, failure, nowNs);
-            }
-            foreach (var ticket in Tickets.InOrder())
-            {
-                if (ticket.Acquire != null) // It was granted, but not yet delivered.
-                    AbortRequest(ticket.Acquire, failure, nowNs);
             }
         }
 

@@ -332,6 +332,7 @@ namespace Ticketing.Core
             if (!rounds.MoveNext())
                 return EndRound(nowNs);
             Serial = core.TakeSerial();
+            reader = new ReplyReader(); // Frames left from the last connection must not end a lookup either.
             var address = rounds.Current.Address ?? Endpoint.LiteralAddress;
             if (address == null)
             {
@@ -342,7 +343,6 @@ namespace Ticketing.Core
             }
             state = LinkState.Connecting;
             Outbox.Clear();
-            reader = new ReplyReader();
             handshake = new Handshake(core);
             HasReplied = fallsBack = false;
             core.Deadlines.Set(Alarm, nowNs + ConnectMs * Time.NsPerMs);
@@ -380,11 +380,11 @@ namespace Ticketing.Core
         private LinkEvent? OnConnectionLost(Failure failure, long nowNs)
         {
             core.Deadlines.Clear(Alarm);
+            Outbox.Clear();
             if (state != LinkState.Ready)
                 return AttemptFailed(failure, nowNs);
             StopScouting();
             state = LinkState.BackingOff;
-            Outbox.Clear();
             rounds.Lost = rounds.Current;
             if (nowNs - readyNs >= ClientBackoffResetMs * Time.NsPerMs)
                 backoff.Reset();

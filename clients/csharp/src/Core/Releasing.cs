@@ -111,11 +111,12 @@ namespace Ticketing.Core
         }
 
         /// <summary>Completes the calls that are waiting for a ticket to be released, even if the server has
-        /// not yet answered the release request.</summary>
+        /// not yet answered the release request. If the ticket was lost before its release, the loss outranks
+        /// <paramref name="failure"/>.</summary>
         internal void NotifyReleaseWaiters(HeldTicket ticket, Failure? failure)
         {
             foreach (var call in ticket.ReleaseCalls)
-                core.Settle(call, null, failure);
+                core.Settle(call, null, ticket.ReleaseFailure ?? failure);
             ticket.ReleaseCalls.Clear();
         }
     }

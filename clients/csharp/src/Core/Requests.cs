@@ -209,6 +209,9 @@ namespace Ticketing.Core
         {
             Remove(request =>
             {
+                // A stall can postpone a release's timeout. Until then, a close must find the request.
+                if (request.Op == OpRelease && !request.IsSettled)
+                    return false;
                 var forMs = Math.Max(request.LeaseMs, ClientAuthRetryForMsMin);
                 // If the ticket was extended, its remaining time may be longer than its original lease.
                 return nowNs >= Math.Max(request.CalledNs + forMs * Time.NsPerMs, request.Ticket?.ExpiresNs ?? 0);

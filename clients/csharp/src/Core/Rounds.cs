@@ -154,9 +154,10 @@ namespace Ticketing.Core
         /// <summary>Makes the addresses of the current endpoint the next places to try.</summary>
         internal void Resolved(IEnumerable<string> addresses)
         {
-            var places = addresses.Select(address => new Place(Current.Endpoint, address));
-            foreach (var place in places.OrderBy(place => place.Equals(Lost)).Reverse())
-                queue.AddFirst(place);
+            // The lost connection may have had another endpoint, if a node had named its address.
+            var lostAddress = Lost.Address ?? Lost.Endpoint?.LiteralAddress;
+            foreach (var address in addresses.OrderBy(address => address == lostAddress).Reverse())
+                queue.AddFirst(new Place(Current.Endpoint, address));
         }
 
         /// <summary>Records why the attempt at the current place failed.</summary>

@@ -232,7 +232,7 @@ namespace Ticketing.Core
             FailDeferred(ticket, failure);
         }
 
-        private void FailDeferred(HeldTicket ticket, Failure failure)
+        internal void FailDeferred(HeldTicket ticket, Failure failure)
         {
             while (ticket.Deferred.Count > 0)
                 core.Requests.Fail(ticket.Deferred.Dequeue(), failure);

@@ -202,9 +202,16 @@ final class Ending extends Alarm {
     /**
      * Fails all pending calls, for example because the servers rejected this client's secret.
      * Release and cancel requests stay queued, because any tickets or waiters left on a server must
-     * still be removed.
+     * still be removed. A closing client shuts down instead.
      */
     void onAuthFailure(Failure failure, long nowNs) {
+        if (isClosing) {
+            finishClose(nowNs);
+            return;
+        }
+        // Queued extends fail first. Otherwise, aborting the one in flight would send the next.
+        core.tickets.inOrder().forEach(ticket -> core.tickets.failDeferred(ticket, failure));
+        core.tickets.confirming().forEach(request -> abortRequest(request, failure, nowNs));
         for (Request request : core.requests.inOrder()) {
             if (request.op == OP_RELEASE) {
                 Failure loss = request.ticket.knownLoss();
@@ -212,10 +219,6 @@ final class Ending extends Alarm {
             } else if (request.op != OP_CANCEL && !request.settled) {
                 abortRequest(request, failure, nowNs);
             }
-        }
-        core.tickets.confirming().forEach(request -> abortRequest(request, failure, nowNs));
-        if (isClosing) {
-            finishClose(nowNs);
         }
     }
 

@@ -210,7 +210,7 @@ final class Link extends Alarm {
     /** Closes the link permanently. */
     void close() {
         core.scout.stop();
-        if (exists()) {
+        if (exists() || state == State.RESOLVING) {
             core.effects.disconnect(serial);
         }
         state = State.ENDED;
@@ -388,6 +388,7 @@ final class Link extends Alarm {
      */
     private LinkEvent onConnectionLost(Failure failure, long nowNs) {
         core.deadlines.clear(this);
+        core.outbox.clear();
         fallsBack =
                 failure.kind() == Kind.AUTH
                         && servedSecret != null
@@ -401,7 +402,6 @@ final class Link extends Alarm {
         }
         core.scout.stop();
         state = State.BACKING_OFF;
-        core.outbox.clear();
         rounds.lost(place);
         if (nowNs - readyNs >= CLIENT_BACKOFF_RESET_MS * NS_PER_MS) {
             backoff.reset();

@@ -55,10 +55,7 @@ final class Releasing {
             core.tickets.remove(ticket, State.RELEASING);
             // If an extend request is already in flight, let it finish. The server receives it
             // before the release request and answers it normally.
-            Request extending = ticket.extending;
-            ticket.extending = null;
-            core.tickets.failExtends(ticket, ticket.notHeld());
-            ticket.extending = extending;
+            core.tickets.failDeferred(ticket, ticket.notHeld());
         }
         Request request = new Request(OP_RELEASE, null, nowNs, core.stalls);
         request.ticket = ticket;

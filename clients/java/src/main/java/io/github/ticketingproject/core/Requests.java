@@ -150,7 +150,9 @@ final class Requests {
      */
     boolean pruneExpiredCleanups(long nowNs) {
         for (Request request : inOrder()) {
-            if (nowNs >= cleanupExpiresNs(request)) {
+            // A stall can postpone a release's timeout. Until then, a close must find the request.
+            boolean isUnsettledRelease = request.op == OP_RELEASE && !request.settled;
+            if (!isUnsettledRelease && nowNs >= cleanupExpiresNs(request)) {
                 forget(request.id);
             }
         }

@@ -113,8 +113,10 @@ final class Rounds {
     void resolved(Endpoint endpoint, List<String> addresses) {
         List<Place> places = new ArrayList<>();
         addresses.forEach(address -> places.add(new Place(endpoint, address)));
-        if (places.remove(lost)) {
-            places.add(lost);
+        // The lost connection may have had another endpoint, if a node had named its address.
+        Place last = lost == null ? null : new Place(endpoint, lost.address());
+        if (places.remove(last)) {
+            places.add(last);
         }
         if (places.size() > 1) {
             withSeveralAddresses.add(endpoint);

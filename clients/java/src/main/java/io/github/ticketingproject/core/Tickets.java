@@ -280,6 +280,11 @@ final class Tickets {
             core.requests.withdraw(ticket.extending);
             ticket.extending = null;
         }
+        failDeferred(ticket, failure);
+    }
+
+    /** Fails the extend requests that are queued behind the one in flight. */
+    void failDeferred(HeldTicket ticket, Failure failure) {
         ticket.deferred.forEach(request -> core.requests.fail(request, failure));
         ticket.deferred.clear();
     }

@@ -62,7 +62,8 @@ class BacklogTest {
         assertFalse(rig.core.hasPendingCleanup());
 
         rig.core.release(rig.held(null), null, rig.nowNs);
-        assertFalse(rig.core.requests.pruneExpiredCleanups(rig.nowNs + 40_000 * Rig.MS));
+        rig.pass(10_000); // The release times out, and stays queued.
+        assertFalse(rig.core.requests.pruneExpiredCleanups(rig.nowNs + 30_000 * Rig.MS));
         assertFalse(rig.core.hasPendingCleanup());
 
         rig.core.release(rig.held(null), null, rig.nowNs);

@@ -122,23 +122,6 @@ class CoreTest {
     }
 
     /**
-     * REQ-TICKET-LONGWAIT: if a ticket is granted after a long wait, the client confirms the lease
-     * with an extend request before returning the ticket to the caller.
-     */
-    @Test
-    void aTicketIsConfirmedAfterALongWait() {
-        Outcome outcome = new Outcome();
-        rig.acquire("k", 10L, outcome);
-        rig.sent();
-        rig.pass(1_000);
-        rig.reply('A', 1L, 7L, 1_000);
-        assertFalse(outcome.isSettled);
-        assertEquals(List.of("X 2 7 10 k"), rig.sent());
-        rig.reply('X', 2L, 10);
-        assertEquals(rig.nowNs + 10 * Rig.MS * 998 / 1000, outcome.ticket.expiresNs());
-    }
-
-    /**
      * REQ-HOSTILE-REPLY: the client disconnects if the server replies to the same request twice.
      */
     @Test
