@@ -29,7 +29,7 @@ from ticketing_server.raft.timing import MS, Timing, Windows
 CLUSTER = b"a-cluster's-id.."
 
 
-class Broken(AssertionError):
+class Violation(AssertionError):
     """An invariant was violated."""
 
 
@@ -85,13 +85,13 @@ class Checks:
             known = self.committed.setdefault(entry.index, entry)
             self.committed_by.setdefault(entry.index, core.term)
             if known != entry:
-                raise Broken(f"state machine safety: {core.node_id} has {entry}, not {known}")
+                raise Violation(f"state machine safety: {core.node_id} has {entry}, not {known}")
             if entry.index > 1 and entry.stamp < self.committed[entry.index - 1].stamp:
-                raise Broken(f"cluster time fell at {entry}")
+                raise Violation(f"cluster time fell at {entry}")
         if core.role == LEADER and effects.committed:
             # Once a leader has answered clients, no leader from an earlier term may do so.
             if core.term < self.answering[0]:
-                raise Broken(f"{core.node_id} answers in {core.term} after {self.answering}")
+                raise Violation(f"{core.node_id} answers in {core.term} after {self.answering}")
             self.answering = (core.term, core.node_id)
         if effects.save is not None:
             self._saved(core, effects.save)
@@ -100,22 +100,22 @@ class Checks:
         if isinstance(message, VoteReply) and message.granted and not message.pre:
             key = message.sender, message.campaign
             if self.votes.setdefault(key, message.to) != message.to:
-                raise Broken(f"{message.sender} votes twice in term {message.campaign}")
+                raise Violation(f"{message.sender} votes twice in term {message.campaign}")
 
     def _elected(self, core: Raft) -> None:
         if self.leaders.setdefault(core.term, core.node_id) != core.node_id:
-            raise Broken(f"election safety: two leaders in term {core.term}")
+            raise Violation(f"election safety: two leaders in term {core.term}")
         if core.vote != core.node_id:
-            raise Broken(f"{core.node_id} leads term {core.term} and voted for {core.vote}")
+            raise Violation(f"{core.node_id} leads term {core.term} and voted for {core.vote}")
         vote = self.votes.setdefault((core.node_id, core.term), core.node_id)
         if vote != core.node_id:
-            raise Broken(f"{core.node_id} votes twice in term {core.term}")
+            raise Violation(f"{core.node_id} votes twice in term {core.term}")
         for index, entry in self.committed.items():
             # If votes are delayed, a node can win an election after another leader has already
             # committed entries in a later term. The node isn't required to have those entries.
             is_older = self.committed_by[index] < core.term
             if is_older and index > core.log.base_index and core.log.term(index) != entry.term:
-                raise Broken(f"leader completeness: {core.node_id} lacks {entry}")
+                raise Violation(f"leader completeness: {core.node_id} lacks {entry}")
 
     def _saved(self, core: Raft, save: Save) -> None:
         """Check Raft's log matching property.
@@ -129,7 +129,7 @@ class Checks:
                 continue
             known = self.seen.setdefault((entry.index, entry.term), (entry, before))
             if known != (entry, before):
-                raise Broken(f"log matching: {core.node_id} has {entry} after {before}: {known}")
+                raise Violation(f"log matching: {core.node_id} has {entry} after {before}: {known}")
 
 
 class Network:
@@ -161,7 +161,7 @@ class Network:
         for node in range(1, size + 1):
             self.disks[node] = Disk()
             self.start(node)
-            self.nodes[node].found(founding_entry(configuration), 0)
+            self.nodes[node].found(founding_entry(configuration), now_ns=0)
             self._after(node)
 
     # Nodes
@@ -235,7 +235,7 @@ class Network:
         for entry in entries:
             held = sum(disk.has(entry) for disk in self.disks.values())
             if held <= len(self.disks) // 2:
-                raise Broken(f"{entry} is answered, and on {held} disks only")
+                raise Violation(f"{entry} is answered, and on {held} disks only")
 
     def _wake(self, node: int) -> None:
         wake = self.nodes[node].wake_ns()
@@ -363,7 +363,7 @@ class Network:
         self.start(newcomer)
         self.count("replace")
 
-    def knock(self) -> None:
+    def request_joins(self) -> None:
         """Send the leader a join request from each non-voting node."""
         leader = self.leader()
         if leader is None or self.is_paused(leader.node_id):

@@ -73,7 +73,7 @@ _PROBING_NS = 50 * MS
 
 
 @dataclass
-class Place:
+class Host:
     """One node with its disk and its simulation settings."""
 
     disk: Disk = field(default_factory=Disk)
@@ -127,7 +127,7 @@ class Scenario:
 
     def _begin(self) -> None:
         self.now_ns = 0
-        self.places: dict[int, Place] = {}
+        self.hosts: dict[int, Host] = {}
         self.queue: list[Message] = []
         self.cuts: set[tuple[int, int]] = set()
         self.checks = Checks()
@@ -158,103 +158,103 @@ class Scenario:
             self._after(node)
 
     def do_empty(self, node: str) -> None:
-        self.places[int(node)] = Place(patience_ns=(int(node) - 1) * 110 * MS)
+        self.hosts[int(node)] = Host(patience_ns=(int(node) - 1) * 110 * MS)
         self.do_start(node)
 
     def do_log(self, node: str, _term: str, term: str, *terms: str) -> None:
-        disk = self.places[int(node)].disk
-        disk.hard_state = HardState(int(term.rstrip(":")), None)
+        disk = self.hosts[int(node)].disk
+        disk.hard_state = HardState(int(term.rstrip(":")), vote=None)
         disk.entries = {
-            index: Entry(index, int(of), BATCH, 0, b"of %s" % of.encode())
+            index: Entry(index, int(of), BATCH, stamp=0, payload=b"of %s" % of.encode())
             for index, of in enumerate(terms, 1)
         }
         disk.entries[1] = founding_entry(self.configuration)
         self.do_start(node)
 
     def do_term(self, node: str, term: str) -> None:
-        self.places[int(node)].disk.hard_state = HardState(int(term), None)
+        self.hosts[int(node)].disk.hard_state = HardState(int(term), vote=None)
         self.do_start(node)
 
     def do_start(self, node: str) -> None:
-        place = self.places[int(node)]
+        host = self.hosts[int(node)]
 
         def patience() -> Iterator[int]:
             while True:
-                yield place.patience_ns
+                yield host.patience_ns
 
-        place.core = Raft(
-            int(node), place.disk.restored(), patience(), self.now_ns, _TIMING, self.windows
+        host.core = Raft(
+            int(node), host.disk.restored(), patience(), self.now_ns, _TIMING, self.windows
         )
-        place.held = []
-        place.role = place.core.role
+        host.held = []
+        host.role = host.core.role
         self._after(int(node))
 
     def do_crash(self, node: str) -> None:
-        place = self.places[int(node)]
-        place.core = None
-        lost = len(place.disk.unsynced)
-        place.disk.unsynced.clear()
+        host = self.hosts[int(node)]
+        host.core = None
+        lost = len(host.disk.unsynced)
+        host.disk.unsynced.clear()
         self.queue = [message for message in self.queue if message.to != int(node)]
         if lost:
             self.out.append(f"{lost} unsynced saves lost")
 
     def do_patience(self, node: str, ms: str) -> None:
-        self.places[int(node)].patience_ns = int(ms) * MS
+        self.hosts[int(node)].patience_ns = int(ms) * MS
 
     def do_pause(self, node: str) -> None:
-        self.places[int(node)].is_paused = True
+        self.hosts[int(node)].is_paused = True
 
     def do_resume(self, node: str) -> None:
-        self.places[int(node)].is_paused = False
+        self.hosts[int(node)].is_paused = False
 
     def core(self, node: str) -> Raft:
         """Return a running node's Raft core."""
-        core = self.places[int(node)].core
+        core = self.hosts[int(node)].core
         assert core is not None, f"node {node} is down"
         return core
 
     # Disks
 
     def do_disk(self, node: str, speed: str) -> None:
-        self.places[int(node)].is_slow = speed == "slow"
+        self.hosts[int(node)].is_slow = speed == "slow"
         if speed == "fast":
             self.do_sync(node)
 
     def do_sync(self, node: str, which: str = "all") -> None:
-        place = self.places[int(node)]
-        if place.core is None or not place.disk.unsynced:
+        host = self.hosts[int(node)]
+        if host.core is None or not host.disk.unsynced:
             return
-        number = place.disk.unsynced[0 if which == "first" else -1].number
-        place.disk.sync(number)
-        place.core.synced(number, self.now_ns)
-        for _, message in [held for held in place.held if held[0] <= number]:
+        number = host.disk.unsynced[0 if which == "first" else -1].number
+        host.disk.sync(number)
+        host.core.synced(number, self.now_ns)
+        for _, message in [held for held in host.held if held[0] <= number]:
             self._send(message)
-        place.held = [held for held in place.held if held[0] > number]
+        host.held = [held for held in host.held if held[0] > number]
         self._after(int(node))
 
     # Effects
 
     def _after(self, node: int) -> None:
-        place = self.places[node]
-        core = place.core
+        host = self.hosts[node]
+        core = host.core
         assert core is not None
         effects = core.take(self.now_ns)
-        self._told(node, place, core, effects)
+        self._check_and_report(node, host, core, effects)
         for message in effects.now:
             self._send(message)
-        place.held += [(effects.after, message) for message in effects.after_sync]
+        host.held += [(effects.after, message) for message in effects.after_sync]
         if effects.save is not None:
-            place.disk.unsynced.append(effects.save)
+            host.disk.unsynced.append(effects.save)
         if effects.elected:
             core.propose(b"noop", self.now_ns, NOOP)
             self._after(node)
-        elif effects.save is not None and not place.is_slow:
+        elif effects.save is not None and not host.is_slow:
             self.do_sync(str(node))
 
-    def _told(self, node: int, place: Place, core: Raft, effects: Effects) -> None:
+    def _check_and_report(self, node: int, host: Host, core: Raft, effects: Effects) -> None:
         self.checks.after(core, effects)
-        if core.role != place.role:
-            place.role = core.role
+        if core.role != host.role:
+            host.role = core.role
             self.out.append(f"{self.now_ns // MS} ms: {node} is {core.role}, term {core.term}")
         elif any(isinstance(message, VoteRequest) and message.pre for message in effects.now):
             self.out.append(f"{self.now_ns // MS} ms: {node} asks again")
@@ -267,16 +267,16 @@ class Scenario:
     # Messages
 
     def _deliver(self, message: Message) -> bool:
-        place = self.places.get(message.to)
-        if place is None or place.core is None:
+        host = self.hosts.get(message.to)
+        if host is None or host.core is None:
             return False
-        place.core.step(message, self.now_ns)
+        host.core.step(message, self.now_ns)
         self._after(message.to)
         return True
 
     def _is_open(self, message: Message) -> bool:
-        place = self.places.get(message.to)
-        return place is None or not place.is_paused
+        host = self.hosts.get(message.to)
+        return host is None or not host.is_paused
 
     def do_deliver(self, *links: str) -> None:
         if not links:
@@ -314,7 +314,7 @@ class Scenario:
         if "->" in what:
             self.cuts.add(self._ends(what))
         else:
-            for other in self.places:
+            for other in self.hosts:
                 self.cuts |= {(int(what), other), (other, int(what))}
         self.queue = [m for m in self.queue if (m.sender, m.to) not in self.cuts]
 
@@ -329,9 +329,9 @@ class Scenario:
     # Time
 
     def _tick(self, node: int) -> None:
-        place = self.places[node]
-        if place.core is not None and not place.is_paused:
-            place.core.tick(self.now_ns)
+        host = self.hosts[node]
+        if host.core is not None and not host.is_paused:
+            host.core.tick(self.now_ns)
             self._after(node)
 
     def do_tick(self, nodes: str, ms: str) -> None:
@@ -345,7 +345,7 @@ class Scenario:
         until = self.now_ns + int(ms) * MS
         while self.now_ns < until:
             self.now_ns += 10 * MS
-            for node in self.places:
+            for node in self.hosts:
                 self._tick(node)
             self._flow()
 
@@ -377,8 +377,8 @@ class Scenario:
         self._after(int(node))
 
     def do_compact(self, node: str, index: str, trailing: str) -> None:
-        place = self.places[int(node)]
-        place.disk.snapshot = self.core(node).compact(int(index), int(trailing))
+        host = self.hosts[int(node)]
+        host.disk.snapshot = self.core(node).compact(int(index), int(trailing))
 
     def do_join(self, leader: str, node: str, slot: str) -> None:
         self.core(leader).join(int(node), int(slot), self.now_ns)
@@ -391,8 +391,8 @@ class Scenario:
     # Output
 
     def do_show(self, *nodes: str) -> None:
-        for node in nodes or map(str, self.places):
-            core = self.places[int(node)].core
+        for node in nodes or map(str, self.hosts):
+            core = self.hosts[int(node)].core
             if core is None:
                 self.out.append(f"{node} down")
                 continue

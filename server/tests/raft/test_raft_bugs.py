@@ -27,9 +27,9 @@ from ticketing_server.raft.saves import Save, Saves
 from ticketing_server.raft.state import CANDIDATE, PRE_CANDIDATE, NodeState
 from ticketing_server.raft.timing import MS
 
-from tests.raft.raft_network import Broken
+from tests.raft.raft_network import Violation
 from tests.raft.raft_scenario import SCENARIOS, rewritten
-from tests.raft.test_raft_network import play
+from tests.raft.random_faults import run_seed
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -38,13 +38,22 @@ def acks_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     def answer(self: Follower, message: Append | InstallSnapshot, index: int) -> None:
         node = self._node
         node.send(
-            AppendReply(node.node_id, message.sender, node.term, True, index, 0, 0, message.round)
+            AppendReply(
+                node.node_id,
+                message.sender,
+                node.term,
+                accepted=True,
+                index=index,
+                hint_index=0,
+                hint_term=0,
+                round=message.round,
+            )
         )
 
     patch.setattr(Follower, "_answer", answer)
 
 
-def counts_old_terms(patch: pytest.MonkeyPatch) -> None:
+def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
     def advance(self: Leader) -> None:
         node, held = self._node, self._node.configuration
         synced = [
@@ -69,19 +78,19 @@ def votes_for_any_log(patch: pytest.MonkeyPatch) -> None:
 
 
 def vote_is_not_saved(patch: pytest.MonkeyPatch) -> None:
-    honest = NodeState._take_save
+    original = NodeState._take_save
 
     def take_save(self: NodeState) -> Save | None:
-        save = honest(self)
+        save = original(self)
         if save is not None and save.hard_state is not None:
-            return save._replace(hard_state=HardState(save.hard_state.term, None))
+            return save._replace(hard_state=HardState(save.hard_state.term, vote=None))
         return save
 
     patch.setattr(NodeState, "_take_save", take_save)
 
 
 def term_of_entries_is_not_compared(patch: pytest.MonkeyPatch) -> None:
-    honest = Follower._on_append
+    original = Follower._on_append
 
     def on_append(self: Follower, message: Append) -> None:
         term = self._node.log.term(message.prev_index)
@@ -96,20 +105,20 @@ def term_of_entries_is_not_compared(patch: pytest.MonkeyPatch) -> None:
                 message.commit,
                 message.round,
             )
-        honest(self, message)
+        original(self, message)
 
     patch.setattr(Follower, "_on_append", on_append)
 
 
-def answers_unheard(patch: pytest.MonkeyPatch) -> None:
+def answers_without_the_leader_lease(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leader, "has_leader_lease", lambda self, now_ns: True)
 
 
-def nobody_refuses(patch: pytest.MonkeyPatch) -> None:
+def votes_despite_a_live_leader(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Raft, "_refuses_votes", lambda self: False)
 
 
-def counts_from_when_acks_are_read(patch: pytest.MonkeyPatch) -> None:
+def leader_lease_starts_when_acks_are_read(patch: pytest.MonkeyPatch) -> None:
     def has_leader_lease(self: Leader, now_ns: int) -> bool:
         node = self._node
         heard = [
@@ -122,13 +131,13 @@ def counts_from_when_acks_are_read(patch: pytest.MonkeyPatch) -> None:
 
 
 def heartbeats_commit_what_is_not_there(patch: pytest.MonkeyPatch) -> None:
-    honest = Leader._begin_round
+    original = Leader._begin_round
 
     def begin_round(self: Leader) -> None:
         matches = {node: peer.match for node, peer in self.peers.items()}
         for peer in self.peers.values():
             peer.match = self._node.commit
-        honest(self)
+        original(self)
         for node, match in matches.items():
             self.peers[node].match = match
 
@@ -149,22 +158,22 @@ def stalls_on_a_lost_append(patch: pytest.MonkeyPatch) -> None:
 
 
 def votes_leave_before_the_sync(patch: pytest.MonkeyPatch) -> None:
-    honest = Raft._on_vote_request
+    original = Raft._on_vote_request
 
     def on_vote_request(self: Raft, message: VoteRequest) -> None:
-        honest(self, message)
+        original(self, message)
         self._now += self._after
         self._after = []
 
     patch.setattr(Raft, "_on_vote_request", on_vote_request)
 
 
-def first_sync_speaks_for_all(patch: pytest.MonkeyPatch) -> None:
-    honest = Saves.synced
+def overwritten_entries_count_as_synced(patch: pytest.MonkeyPatch) -> None:
+    original = Saves.synced
 
     def synced(self: Saves, number: int) -> None:
         last = [save.last for save in self._pending if save.number <= number]
-        honest(self, number)
+        original(self, number)
         self.stable_index = max([self.stable_index, *last])
 
     patch.setattr(Saves, "synced", synced)
@@ -186,18 +195,18 @@ def answers_while_handing_over(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Leader, "has_leader_lease", has_leader_lease)
 
 
-def leads_on_unheard(patch: pytest.MonkeyPatch) -> None:
+def leader_never_steps_down(patch: pytest.MonkeyPatch) -> None:
     def tick(self: Leader) -> None:
         self._begin_round()
 
     patch.setattr(Leader, "tick", tick)
 
 
-def campaigns_without_asking(patch: pytest.MonkeyPatch) -> None:
-    honest = Raft._change
+def campaigns_without_a_pre_vote(patch: pytest.MonkeyPatch) -> None:
+    original = Raft._change
 
     def change(self: Raft, role: str | None, *, is_transfer: bool = False) -> None:
-        honest(self, CANDIDATE if role == PRE_CANDIDATE else role, is_transfer=is_transfer)
+        original(self, CANDIDATE if role == PRE_CANDIDATE else role, is_transfer=is_transfer)
 
     patch.setattr(Raft, "_change", change)
 
@@ -217,19 +226,19 @@ FOUND_BY_SEEDS: dict[Patch, int] = {
 """The maximum number of seeds needed to find each bug."""
 
 FOUND_BY_SCENARIO: dict[Patch, str] = {
-    counts_old_terms: "paper_figure_8",
+    commits_old_terms_by_counting: "paper_figure_8",
     vote_is_not_saved: "one_vote",
     votes_leave_before_the_sync: "one_vote",
-    answers_unheard: "only_a_heard_leader_answers",
-    counts_from_when_acks_are_read: "only_a_heard_leader_answers",
-    nobody_refuses: "prevote_checkquorum",
+    answers_without_the_leader_lease: "only_a_heard_leader_answers",
+    leader_lease_starts_when_acks_are_read: "only_a_heard_leader_answers",
+    votes_despite_a_live_leader: "prevote_checkquorum",
     snapshots_write_over_what_is_committed: "snapshot_by_response",
-    first_sync_speaks_for_all: "append_aba",
+    overwritten_entries_count_as_synced: "append_aba",
     configuration_outlives_its_entry: "replaced_node",
     stamps_run_on_without_a_leader: "cluster_time",
     answers_while_handing_over: "transfer",
-    leads_on_unheard: "election_leader_lost",
-    campaigns_without_asking: "prevote_checkquorum",
+    leader_never_steps_down: "election_leader_lost",
+    campaigns_without_a_pre_vote: "prevote_checkquorum",
     backs_off_one_by_one: "backup",
 }
 """Maps hard-to-find bugs to the scenarios that catch them.
@@ -242,24 +251,24 @@ def seeds_until_found(most: int) -> int | None:
     """Return how many seeds it took to find a violation, or None if none was found."""
     for seed in range(most):
         try:
-            play(seed)
-        except (Broken, AssertionError, ValueError):
+            run_seed(seed)
+        except (Violation, AssertionError, ValueError):
             return seed + 1
     return None
 
 
 @pytest.mark.parametrize("bug", FOUND_BY_SEEDS, ids=lambda bug: bug.__name__)
-def test_seeds_find(bug: Patch, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_random_faults_expose_a_planted_bug(bug: Patch, monkeypatch: pytest.MonkeyPatch) -> None:
     bug(monkeypatch)
     assert seeds_until_found(FOUND_BY_SEEDS[bug]) is not None
 
 
 @pytest.mark.parametrize("bug", FOUND_BY_SCENARIO, ids=lambda bug: bug.__name__)
-def test_scenario_finds(bug: Patch, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_scenario_exposes_a_planted_bug(bug: Patch, monkeypatch: pytest.MonkeyPatch) -> None:
     expected = (SCENARIOS / f"{FOUND_BY_SCENARIO[bug]}.txt").read_text(encoding="utf-8")
     bug(monkeypatch)
     try:
         found = rewritten(expected)
-    except (Broken, AssertionError, ValueError):
+    except (Violation, AssertionError, ValueError):
         return
     assert found != expected
