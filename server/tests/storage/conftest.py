@@ -8,14 +8,16 @@ import pytest
 
 from tests.sim.rust_garbage import collect_rust_garbage  # noqa: F401
 
+pytest.register_assert_rewrite("tests.storage.stores")
+
 
 @pytest.fixture
-def both_stores(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make the module's `Store` compare each call with the Rust store, if that is built.
+def both_stores(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the stores of `open_store` compare each call with the Rust store, if that is built.
 
     Otherwise the tests cover only Python, and `test_rust_store.py` reports the skip.
     """
     if find_spec("ticketing_rust_node") is not None:
         from ticketing_sim.twin_store import TwinStore
 
-        monkeypatch.setattr(request.module, "Store", TwinStore)
+        monkeypatch.setattr("tests.storage.stores.Store", TwinStore)

@@ -13,11 +13,10 @@ import sys
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.writer import Events, Writer
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
-from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.store import Store
 
-from tests.storage.history import CLUSTER, FOUNDING, SMALL
+from tests.storage.stores import CLUSTER, FOUNDING, SMALL, save_of
 
 UNSYNCED = 4
 TERM = 50
@@ -37,8 +36,8 @@ def hard_state(index: int) -> HardState:
 
 
 def snapshot(index: int) -> tuple[Snapshot, bytes]:
-    held = entry(index)
-    return Snapshot(index, held.term, held.stamp, CLUSTER), b"table as of %d" % index * 500
+    last = entry(index)
+    return Snapshot(index, last.term, last.stamp, CLUSTER), b"table as of %d" % index * 500
 
 
 def last_index(restored: Restored) -> int:
@@ -69,7 +68,9 @@ async def write(path: str) -> None:
     while True:
         last += 1
         begins = last == 1 or last % TERM == 0
-        writer.save(Save(last, hard_state(last) if begins else None, None, (entry(last),)))
+        writer.save(
+            save_of(entry(last), hard_state=hard_state(last) if begins else None, number=last)
+        )
         if last % (2 * TERM) == 0:
             writer.put_snapshot(*snapshot(last - TERM), last - TERM)
         while last - done >= UNSYNCED:

@@ -12,30 +12,26 @@ from random import Random
 
 import pytest
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
-from ticketing_server.raft.saves import Save
-from ticketing_server.storage.store import Opened, Store
+from ticketing_server.storage.store import Opened
 
 from tests.storage.faulty_directory import FaultyDirectory, PowerLost
-from tests.storage.history import CLUSTER, FOUNDING, SMALL, Held, Life, entropy, held_of
+from tests.storage.stores import CLUSTER, FOUNDING, open_store, save_of
+from tests.storage.workload import StoredState, Workload, state_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 
 ACTIONS = 14
-FATES = 3
+OUTCOMES = 3
 """How many power failures to simulate at each step. Each one has a random effect on unsynced
 data."""
 
 
-def begin(directory: FaultyDirectory) -> Opened:
-    return Store.open(directory, entropy(), SMALL)
-
-
-def live(directory: FaultyDirectory, life: Life, actions: int) -> None:
+def run_workload(directory: FaultyDirectory, workload: Workload, actions: int) -> None:
     """Open a store and run the given number of operations, unless power is lost first."""
-    opened = begin(directory)
-    assert held_of(opened) == life.held
+    opened = open_store(directory)
+    assert state_of(opened) == workload.synced
     for _ in range(actions):
-        life.act(opened.store)
+        workload.act(opened.store)
 
 
 def recover(directory: FaultyDirectory, random: Random) -> Opened:
@@ -47,11 +43,11 @@ def recover(directory: FaultyDirectory, random: Random) -> Opened:
         directory.lose_power(random)
         directory.lose_power_at = directory.steps + random.randrange(1, 25)
         try:
-            return begin(directory)
+            return open_store(directory)
         except PowerLost:
             continue
     directory.lose_power(random)
-    return begin(directory)
+    return open_store(directory)
 
 
 def check_all_crashes(seed: int) -> Counter[str]:
@@ -59,79 +55,95 @@ def check_all_crashes(seed: int) -> Counter[str]:
     seen: Counter[str] = Counter()
     sector = 512 if seed % 2 else 4096
     whole = FaultyDirectory(sector)
-    live(whole, Life(Random(seed)), ACTIONS)
+    run_workload(whole, Workload(Random(seed)), ACTIONS)
     for step in range(1, whole.steps + 1):
-        for fate in range(FATES):
-            random = Random(f"{seed}/{step}/{fate}")
+        for outcome in range(OUTCOMES):
+            random = Random(f"{seed}/{step}/{outcome}")
             directory = FaultyDirectory(sector)
             directory.lose_power_at = step
-            life = Life(Random(seed))
+            workload = Workload(Random(seed))
             with pytest.raises(PowerLost):
-                live(directory, life, ACTIONS)
+                run_workload(directory, workload, ACTIONS)
             opened = recover(directory, random)
-            found = held_of(opened)
-            assert found in life.possible, (seed, step, fate)
-            seen["lost" if found == life.possible[0] else "kept"] += 1
+            found = state_of(opened)
+            assert found in workload.possible, (seed, step, outcome)
+            seen["lost" if found == workload.possible[0] else "kept"] += 1
             seen["torn"] += bool(opened.store.notes)
-            seen["part"] += found in life.possible[1:-1]
-            go_on(directory, found, random)
+            seen["part"] += found in workload.possible[1:-1]
+            check_still_usable(directory, found, random)
     return seen
 
 
-def go_on(directory: FaultyDirectory, found: Held, random: Random) -> None:
+def check_still_usable(directory: FaultyDirectory, found: StoredState, random: Random) -> None:
     """Check that the recovered state is durable and that the store is still usable."""
     directory.lose_power(random)
-    life = Life(random, found)
-    live(directory, life, 3)
+    workload = Workload(random, found)
+    run_workload(directory, workload, actions=3)
     directory.lose_power(random)
-    assert held_of(begin(directory)) == life.held
+    assert state_of(open_store(directory)) == workload.synced
 
 
 @pytest.mark.parametrize(
     "seed", [0, 1, 2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (3, 4, 5))]
 )
-def test_power_lost_at_every_step(seed: int) -> None:
+def test_a_power_cut_at_any_step_loses_nothing_that_was_synced(seed: int) -> None:
+    """Raft needs the term, the vote and the log to survive a crash (the paper's figure 2).
+
+    Of an interrupted write, only a prefix of the records may remain.
+    """
     seen = check_all_crashes(seed)
     assert min(seen["lost"], seen["kept"], seen["torn"]) > 0
 
 
 def test_a_start_keeps_the_old_snapshot_until_the_new_mark_is_synced() -> None:
-    """The process is killed during a snapshot, and the power fails during the next start."""
+    """The process is killed during a snapshot, and the power fails during the next start.
+
+    That can bring the old mark back, and the node couldn't start without the file that it names.
+    """
     whole, found = FaultyDirectory(), set()
-    store = begin(whole).store
-    store.write([Save(1, HardState(1, 7), None, (FOUNDING, Entry(2, 1, BATCH, 2, b"x")))])
-    store.put_snapshot(Snapshot(1, 1, 1, CLUSTER), b"old")
-    for killed_at, power_lost_at, fate in product(range(1, 9), range(1, 6), range(FATES)):
+    store = open_store(whole).store
+    store.write(
+        [
+            save_of(
+                FOUNDING,
+                Entry(index=2, term=1, kind=BATCH, stamp=2, payload=b"x"),
+                hard_state=HardState(term=1, vote=7),
+            )
+        ]
+    )
+    store.put_snapshot(Snapshot(index=1, term=1, stamp=1, configuration=CLUSTER), b"old")
+    for killed_at, power_lost_at, outcome in product(range(1, 9), range(1, 6), range(OUTCOMES)):
         directory = whole.copy()
-        store = begin(directory).store
+        store = open_store(directory).store
         directory.lose_power_at = directory.steps + killed_at
         with suppress(PowerLost):
-            store.put_snapshot(Snapshot(2, 1, 2, CLUSTER), b"new")
+            store.put_snapshot(Snapshot(index=2, term=1, stamp=2, configuration=CLUSTER), b"new")
         directory.lose_power_at = directory.steps + power_lost_at
         with pytest.raises(PowerLost):
-            begin(directory)
-        directory.lose_power(Random(fate))
-        found.add(begin(directory).snapshot_file)
+            open_store(directory)
+        directory.lose_power(Random(outcome))
+        found.add(open_store(directory).snapshot_file)
     assert found == {b"old", b"new"}
 
 
 @pytest.mark.slow
-def test_many_lives_of_one_directory() -> None:
+def test_repeated_power_cuts_on_one_directory_lose_nothing_that_was_synced() -> None:
+    """The leftovers of one recovery must not mislead a later one."""
     seen: Counter[str] = Counter()
     for seed in range(40):
         random = Random(seed)
         directory = FaultyDirectory(random.choice((512, 4096)))
-        held = Held()
+        state = StoredState()
         for _ in range(12):
-            life = Life(random, held)
+            workload = Workload(random, state)
             directory.lose_power_at = directory.steps + random.randrange(1, 60)
             try:
-                live(directory, life, 30)
+                run_workload(directory, workload, actions=30)
             except PowerLost:
                 seen["losses"] += 1
             opened = recover(directory, random)
-            held = held_of(opened)
-            assert held in life.possible, seed
+            state = state_of(opened)
+            assert state in workload.possible, seed
             seen["torn"] += bool(opened.store.notes)
             directory.lose_power_at = None
     assert seen["losses"] > 300

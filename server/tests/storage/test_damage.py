@@ -7,9 +7,7 @@ from random import Random
 
 import pytest
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
-from ticketing_server.raft.saves import Save
 from ticketing_server.storage.directory import UnusableDirectory
-from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.records import (
     ENTRY_OVERHEAD,
     HEADER_BYTES,
@@ -19,11 +17,22 @@ from ticketing_server.storage.records import (
     decode_header,
     encode_header,
 )
-from ticketing_server.storage.store import Opened, Store
-from ticketing_server.storage.wal import last_header, segment_name, segments_of
+from ticketing_server.storage.wal import segment_name, segments_of
 
 from tests.storage.faulty_directory import FaultyDirectory
-from tests.storage.history import CLUSTER, FOUNDING, SMALL, Held, Life, entropy, held_of
+from tests.storage.stores import (
+    CLUSTER,
+    FOUNDING,
+    SMALL,
+    entry_save,
+    founded_store,
+    group_headers,
+    last_group,
+    long_log,
+    open_store,
+    save_of,
+)
+from tests.storage.workload import StoredState, Workload, state_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 
@@ -31,50 +40,27 @@ RECORD_END_BYTES = 4
 """The size of the chained checksum that follows each payload."""
 
 
-def begin(directory: FaultyDirectory) -> Opened:
-    return Store.open(directory, entropy(), SMALL)
-
-
-def lived(seed: int, actions: int = 25) -> tuple[FaultyDirectory, Life]:
+def after_workload(seed: int, actions: int = 25) -> tuple[FaultyDirectory, Workload]:
     """Run a random workload without faults, and return the resulting data directory."""
     directory = FaultyDirectory()
-    life = Life(Random(seed))
-    store = begin(directory).store
+    workload = Workload(Random(seed))
+    store = open_store(directory).store
     for _ in range(actions):
-        life.act(store)
-    return directory, life
-
-
-def groups(directory: FaultyDirectory, segment: int) -> list[Header]:
-    identity = read_identity(directory)
-    assert identity is not None
-    data = directory.read(segment_name(segment))
-    found = (
-        decode_header(data, offset, identity.log_id, segment)
-        for offset in range(0, len(data), SECTOR)
-    )
-    return [header for header in found if header is not None]
-
-
-def tail(directory: FaultyDirectory) -> Header:
-    """Return the header of the log's last record group."""
-    identity = read_identity(directory)
-    assert identity is not None
-    for segment in reversed(segments_of(directory)):
-        data = directory.read(segment_name(segment))
-        header = last_header(data, identity.log_id, segment)
-        if header is not None:
-            return header
-    raise AssertionError("no group")
+        workload.act(store)
+    return directory, workload
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_flip_below_the_last_header_is_refused_wherever_it_is(seed: int) -> None:
-    whole, life = lived(seed)
+def test_a_flipped_bit_before_the_last_group_is_refused(seed: int) -> None:
+    """A later header proves that the group was synced, so the node may have acknowledged it.
+
+    Cutting the log there would let the node vote without entries that it has helped to commit.
+    """
+    whole, workload = after_workload(seed)
     random = Random(seed)
-    last = tail(whole)
+    last = last_group(whole)
     for segment in segments_of(whole):
-        for header in groups(whole, segment):
+        for header in group_headers(whole, segment):
             if (segment, header.offset) == (last.segment, last.offset):
                 continue
             places = {header.offset, header.begin - 1, header.begin, header.end - 1}
@@ -84,60 +70,62 @@ def test_flip_below_the_last_header_is_refused_wherever_it_is(seed: int) -> None
                 directory.flip(segment_name(segment), offset, random.randrange(8))
                 names = directory.list()
                 with pytest.raises(UnusableDirectory) as refused:
-                    begin(directory)
+                    open_store(directory)
                 text = str(refused.value)
                 assert f"/data/{segment_name(segment)} is damaged at byte " in text
                 found = int(text.split("at byte ")[1].split(" ")[0])
                 assert header.offset <= found <= offset
                 assert "have a leader, move this directory away" in text
-                assert directory.list() == names, "what is refused is left as it is"
-    assert held_of(begin(whole)) == life.held
+                assert directory.list() == names, "a refused directory must keep its files"
+    assert state_of(open_store(whole)) == workload.synced
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_flip_in_the_last_group_is_cut_and_kept_aside(seed: int) -> None:
-    whole, life = lived(seed)
+def test_a_damaged_last_group_is_skipped_reported_and_copied_to_a_file(seed: int) -> None:
+    """It looks like an interrupted write, which must not keep a node from starting."""
+    whole, workload = after_workload(seed)
     random = Random(seed)
     # Opening the store appends one more group of records. That group contains no new state, so
     # nothing is lost when the test corrupts it.
-    begin(whole)
-    last = tail(whole)
+    open_store(whole)
+    last = last_group(whole)
     name = segment_name(last.segment)
     for offset in range(last.offset, last.end):
         directory = whole.copy()
         directory.flip(name, offset, random.randrange(8))
         damaged = directory.read(name)
-        opened = begin(directory)
-        assert held_of(opened) == life.held
+        opened = open_store(directory)
+        assert state_of(opened) == workload.synced
         (note,) = opened.store.notes
         (kept,) = (name for name in directory.list() if name.startswith("torn-"))
         assert f"/data/{kept}" in note
         content = directory.read(kept)
-        begun = int(kept.split("-")[-1])
-        assert damaged[begun:].rstrip(b"\0") == content
-        again = begin(directory)
-        assert held_of(again) == life.held
+        torn_at = int(kept.split("-")[-1])
+        assert damaged[torn_at:].rstrip(b"\0") == content
+        again = open_store(directory)
+        assert state_of(again) == workload.synced
         assert again.store.notes == []
 
 
-def test_flip_in_the_last_group_loses_only_what_is_in_it_from_there_on() -> None:
+def test_a_damaged_last_group_keeps_a_prefix_of_its_records() -> None:
+    """The log ends before the first bad record, so no entry survives without those before it."""
     seen: Counter[int] = Counter()
     for seed in range(60):
         random = Random(seed)
-        directory, life = lived(seed, random.randrange(2, 12))
-        store = begin(directory).store
-        before = life.held
-        life._save(store, saves := life._saves())
+        directory, workload = after_workload(seed, random.randrange(2, 12))
+        store = open_store(directory).store
+        before = workload.synced
+        workload._save(store, saves := workload._saves())
         steps = [before]
         for save in saves:
             parts = (save.hard_state, *save.entries) if save.hard_state else save.entries
             for part in parts:
                 steps.append(steps[-1].step(part))
-        last = tail(directory)
+        last = last_group(directory)
         directory.flip(
             segment_name(last.segment), random.randrange(last.offset, last.end), random.randrange(8)
         )
-        found = held_of(begin(directory))
+        found = state_of(open_store(directory))
         assert found in steps[:-1] or steps == [before]
         seen[steps.index(found)] += 1
     assert seen[0]
@@ -146,199 +134,201 @@ def test_flip_in_the_last_group_loses_only_what_is_in_it_from_there_on() -> None
 
 @pytest.mark.parametrize("seed", range(4))
 def test_padding_is_ignored_only_before_a_later_group(seed: int) -> None:
-    directory, life = lived(seed)
-    begin(directory)
-    last = tail(directory)
+    """Padding holds no data, but bytes after the last group count as an interrupted write."""
+    directory, workload = after_workload(seed)
+    open_store(directory)
+    last = last_group(directory)
     for segment in segments_of(directory):
-        for header in groups(directory, segment):
+        for header in group_headers(directory, segment):
             if header != last and header.end % SECTOR:
-                directory.flip(segment_name(segment), header.end, 0)
-                directory.flip(segment_name(segment), align(header.end) - 1, 7)
-    opened = begin(directory.copy())
-    assert (held_of(opened), opened.store.notes) == (life.held, [])
-    directory.flip(segment_name(last.segment), last.end, 0)
-    opened = begin(directory)
-    assert (held_of(opened), len(opened.store.notes)) == (life.held, 1)
+                directory.flip(segment_name(segment), header.end, bit=0)
+                directory.flip(segment_name(segment), align(header.end) - 1, bit=7)
+    opened = open_store(directory.copy())
+    assert (state_of(opened), opened.store.notes) == (workload.synced, [])
+    directory.flip(segment_name(last.segment), last.end, bit=0)
+    opened = open_store(directory)
+    assert (state_of(opened), len(opened.store.notes)) == (workload.synced, 1)
 
 
 @pytest.mark.parametrize("spare_bytes", [SMALL.first, SMALL.largest])
 def test_the_spare_makes_room_for_the_copy_of_a_torn_write(spare_bytes: int) -> None:
-    directory, life = lived(3)
-    begin(directory)
-    last = tail(directory)
-    directory.flip(segment_name(last.segment), last.begin + 2, 1)
+    """A node must be able to start after a crash even if its disk is full."""
+    directory, workload = after_workload(seed=3)
+    open_store(directory)
+    last = last_group(directory)
+    directory.flip(segment_name(last.segment), last.begin + 2, bit=1)
     # A spare may be unfinished, so its bytes must not become part of the log.
-    directory.create("spare", 0)
-    directory.write_at("spare", 0, b"?" * spare_bytes)
+    directory.create("spare", size=0)
+    directory.write_at("spare", offset=0, data=b"?" * spare_bytes)
     directory.room = directory.used
-    opened = begin(directory)
-    assert held_of(opened) == life.held
+    opened = open_store(directory)
+    assert state_of(opened) == workload.synced
     (note,) = opened.store.notes
     assert "copied to /data/torn-" in note
-    assert begin(directory).store.notes == []
+    assert open_store(directory).store.notes == []
 
 
-def torn_with_free_space(free_bytes: int) -> tuple[FaultyDirectory, Life]:
-    directory, life = lived(3)
-    begin(directory)
-    last = tail(directory)
-    directory.flip(segment_name(last.segment), last.begin + 2, 1)
+def torn_with_free_space(free_bytes: int) -> tuple[FaultyDirectory, Workload]:
+    directory, workload = after_workload(seed=3)
+    open_store(directory)
+    last = last_group(directory)
+    directory.flip(segment_name(last.segment), last.begin + 2, bit=1)
     directory.room = directory.used + free_bytes
-    return directory, life
+    return directory, workload
 
 
 @pytest.mark.parametrize("segment_bytes", [SMALL.first, SMALL.first // 2, SMALL.first // 4])
 def test_the_segment_after_a_torn_write_shrinks_to_fit_the_disk(segment_bytes: int) -> None:
-    directory, life = torn_with_free_space(segment_bytes + SECTOR)
-    opened = begin(directory)
-    assert held_of(opened) == life.held
-    assert tail(directory).segment_bytes == segment_bytes
+    """Recovery needs a new segment. If only the usual size would do, the node couldn't start."""
+    directory, workload = torn_with_free_space(segment_bytes + SECTOR)
+    opened = open_store(directory)
+    assert state_of(opened) == workload.synced
+    assert last_group(directory).segment_bytes == segment_bytes
     directory.room = None
     for _ in range(10):
-        life.act(opened.store)
-    assert held_of(begin(directory)) == life.held
+        workload.act(opened.store)
+    assert state_of(open_store(directory)) == workload.synced
 
 
 def test_a_torn_write_without_room_for_any_segment_loses_nothing() -> None:
-    directory, life = torn_with_free_space(SECTOR)
+    """The start fails, but finds all data once there is space again."""
+    directory, workload = torn_with_free_space(SECTOR)
     with pytest.raises(OSError, match="No space left"):
-        begin(directory)
+        open_store(directory)
     directory.room = None
-    assert held_of(begin(directory)) == life.held
+    assert state_of(open_store(directory)) == workload.synced
 
 
-def test_torn_tails_are_kept_three_at_most() -> None:
-    directory, life = lived(3)
+def test_at_most_three_copies_of_torn_writes_are_kept() -> None:
+    """Otherwise, repeated crashes would fill the disk."""
+    directory, workload = after_workload(seed=3)
     for _ in range(6):
-        begin(directory)
-        last = tail(directory)
-        directory.flip(segment_name(last.segment), last.begin + 2, 1)
-    assert held_of(begin(directory)) == life.held
+        open_store(directory)
+        last = last_group(directory)
+        directory.flip(segment_name(last.segment), last.begin + 2, bit=1)
+    assert state_of(open_store(directory)) == workload.synced
     assert len([name for name in directory.list() if name.startswith("torn-")]) == 3
 
 
 def test_segment_of_another_directory_is_not_read() -> None:
-    """A log segment from another data directory is not read.
+    """The segment is well formed and has the next number, but its log id is another.
 
-    The foreign segment is well formed and has the next segment number.
+    Reading it would give this node the votes and entries of another node.
     """
-    directory, life = lived(5)
+    directory, workload = after_workload(seed=5)
     segment = segments_of(directory)[-1] + 1
     other = FaultyDirectory()
-    store = Store.open(other, iter(range(77, 100)), SMALL).store
-    store.write([Save(1, HardState(9, 9), None, (FOUNDING,))])
+    store = open_store(other, first_id=77).store
+    store.write([save_of(FOUNDING, hard_state=HardState(term=9, vote=9))])
     index = 1
     while segment not in segments_of(other):
         index += 1
-        store.write([Save(index, None, None, (Entry(index, 9, BATCH, index, bytes(9000)),))])
+        store.write([entry_save(index, term=9, size=9000)])
     data = other.read(segment_name(segment))
     directory.create(segment_name(segment), len(data))
-    directory.write_at(segment_name(segment), 0, data)
-    opened = begin(directory)
-    assert held_of(opened) == life.held
+    directory.write_at(segment_name(segment), offset=0, data=data)
+    opened = open_store(directory)
+    assert state_of(opened) == workload.synced
     assert len(opened.store.notes) == 1
-    assert held_of(begin(directory)) == life.held
+    assert state_of(open_store(directory)) == workload.synced
 
 
 def test_older_segment_under_a_newer_number_is_not_read() -> None:
-    directory, life = lived(5, 60)
+    """Each header names its segment. Otherwise, old records could replace newer ones."""
+    directory, workload = after_workload(seed=5, actions=60)
     first, *_, last = segments_of(directory)
     assert first != last
     data = directory.read(segment_name(first))
     directory.create(segment_name(last + 1), len(data))
-    directory.write_at(segment_name(last + 1), 0, data)
-    assert held_of(begin(directory)) == life.held
+    directory.write_at(segment_name(last + 1), offset=0, data=data)
+    assert state_of(open_store(directory)) == workload.synced
 
 
-def test_segment_that_came_back_after_its_removal_is_not_read() -> None:
+def test_a_leftover_segment_before_a_gap_is_ignored_and_deleted() -> None:
+    """An interrupted deletion can leave such a file, so the gap doesn't mean that data is lost."""
     directory = FaultyDirectory()
-    store = begin(directory).store
-    store.write([Save(1, HardState(1, 7), None, (FOUNDING,))])
+    store = founded_store(directory)
     for index in range(2, 40):
-        store.write([Save(index, None, None, (Entry(index, 1, BATCH, index, bytes(5000)),))])
+        store.write([entry_save(index, size=5000)])
     first, second, *_ = segments_of(directory)
     old = directory.read(segment_name(first))
-    snapshot = Snapshot(35, 1, 35, CLUSTER)
+    snapshot = Snapshot(index=35, term=1, stamp=35, configuration=CLUSTER)
     store.put_snapshot(snapshot, b"file")
     store.drop_through(35)
     assert second not in segments_of(directory)
     directory.create(segment_name(first), len(old))
-    directory.write_at(segment_name(first), 0, old)
-    opened = begin(directory)
+    directory.write_at(segment_name(first), offset=0, data=old)
+    opened = open_store(directory)
     assert opened.restored.snapshot == snapshot
     assert [entry.index for entry in opened.restored.entries] == [36, 37, 38, 39]
     assert first not in segments_of(directory)
 
 
-def long_log() -> FaultyDirectory:
-    directory = FaultyDirectory()
-    store = begin(directory).store
-    store.write([Save(1, HardState(1, 7), None, (FOUNDING,))])
-    for index in range(2, 60):
-        store.write([Save(index, None, None, (Entry(index, 1, BATCH, index, bytes(5000)),))])
-    assert len(segments_of(directory)) > 3
-    return directory
-
-
 @pytest.mark.parametrize("place", [0, 1])
 def test_missing_segment_is_refused(place: int) -> None:
+    """No snapshot covers its entries, so the node couldn't rebuild its lock table."""
     directory = long_log()
+    assert len(segments_of(directory)) > 3
     directory.unlink(segment_name(segments_of(directory)[place]))
     names = directory.list()
     with pytest.raises(UnusableDirectory, match="the entries between them are missing"):
-        begin(directory)
+        open_store(directory)
     assert directory.list() == names
 
 
 def test_empty_segment_in_the_middle_is_refused() -> None:
+    """Taking the zeros for the end of the log would drop all later entries."""
     directory = long_log()
     segment = segments_of(directory)[1]
     directory.create(segment_name(segment), SMALL.largest)
     with pytest.raises(UnusableDirectory, match=f"{segment_name(segment)} is damaged at byte 0"):
-        begin(directory)
+        open_store(directory)
 
 
-def test_all_groups_of_a_log_damaged_is_refused() -> None:
+def test_a_log_whose_segments_are_all_zeroed_is_refused() -> None:
+    """It must not pass for a new log, or the node would forget its votes and entries."""
     directory = long_log()
     for segment in segments_of(directory):
         directory.create(segment_name(segment), SMALL.largest)
     with pytest.raises(UnusableDirectory, match="the whole log is unreadable"):
-        begin(directory)
+        open_store(directory)
 
 
-def test_only_segment_emptied_is_refused_where_there_was_a_log() -> None:
+def test_a_zeroed_first_segment_is_refused_if_the_identity_records_a_log() -> None:
+    """Only `has_log` tells this loss from a crash during the node's first start."""
     directory = FaultyDirectory()
-    store = begin(directory).store
-    store.write([Save(1, HardState(1, 7), None, (FOUNDING,))])
+    founded_store(directory)
     directory.create(segment_name(1), SMALL.first)
     with pytest.raises(UnusableDirectory, match="its log is missing"):
-        begin(directory)
+        open_store(directory)
 
 
 def test_snapshot_missing_or_damaged_is_refused() -> None:
+    """The entries that it covers may be deleted, so nothing else can restore the lock table."""
     directory = long_log()
-    store = begin(directory).store
-    store.put_snapshot(Snapshot(50, 1, 50, CLUSTER), b"the table")
+    store = open_store(directory).store
+    store.put_snapshot(Snapshot(index=50, term=1, stamp=50, configuration=CLUSTER), b"the table")
     (name,) = (name for name in directory.list() if name.startswith("snapshot-"))
     broken = directory.copy()
-    broken.flip(name, 3, 3)
+    broken.flip(name, offset=3, bit=3)
     with pytest.raises(UnusableDirectory, match=f"{name}, the node's snapshot, is damaged"):
-        begin(broken)
+        open_store(broken)
     directory.unlink(name)
     with pytest.raises(UnusableDirectory, match=f"{name}, the node's snapshot, is missing"):
-        begin(directory)
+        open_store(directory)
 
 
 def test_identity_missing_or_damaged_is_refused() -> None:
-    whole, _ = lived(1)
+    """A log belongs to one node id. Under another id, its votes and entries could count twice."""
+    whole, _ = after_workload(seed=1)
     for offset in range(whole.size("identity")):
         directory = whole.copy()
         directory.flip("identity", offset, offset % 8)
         with pytest.raises(UnusableDirectory, match="has lost its identity"):
-            begin(directory)
+            open_store(directory)
     whole.unlink("identity")
     with pytest.raises(UnusableDirectory, match="its file identity is missing"):
-        begin(whole)
+        open_store(whole)
 
 
 def test_bytes_of_a_client_cannot_pass_for_a_group() -> None:
@@ -348,21 +338,30 @@ def test_bytes_of_a_client_cannot_pass_for_a_group() -> None:
     its log id.
     """
     directory = FaultyDirectory()
-    store = begin(directory).store
-    store.write([Save(1, HardState(1, 7), None, (FOUNDING,))])
-    held = tail(directory)
-    begun = held.offset + SECTOR + HEADER_BYTES + ENTRY_OVERHEAD - RECORD_END_BYTES
-    size = directory.size(segment_name(held.segment))
+    store = founded_store(directory)
+    last = last_group(directory)
+    payload_at = last.offset + SECTOR + HEADER_BYTES + ENTRY_OVERHEAD - RECORD_END_BYTES
+    size = directory.size(segment_name(last.segment))
     payload = bytearray(4 * SECTOR)
-    for offset in range(begun + SECTOR - begun % SECTOR, begun + 3 * SECTOR, SECTOR):
-        fake = Header(1, held.segment, held.group + 2, 0, offset, offset, 0, 0, size)
-        payload[offset - begun : offset - begun + HEADER_BYTES] = encode_header(fake)
-    store.write([Save(2, None, None, (Entry(2, 1, BATCH, 2, bytes(payload)),))])
-    name = segment_name(held.segment)
+    for offset in range(payload_at + SECTOR - payload_at % SECTOR, payload_at + 3 * SECTOR, SECTOR):
+        fake = Header(
+            log_id=1,
+            segment=last.segment,
+            group=last.group + 2,
+            last_index=0,
+            offset=offset,
+            previous_end=offset,
+            chain=0,
+            length=0,
+            segment_bytes=size,
+        )
+        payload[offset - payload_at : offset - payload_at + HEADER_BYTES] = encode_header(fake)
+    store.write([save_of(Entry(index=2, term=1, kind=BATCH, stamp=2, payload=bytes(payload)))])
+    name = segment_name(last.segment)
     data = directory.read(name)
-    assert decode_header(data, held.offset + 2 * SECTOR, 1, held.segment)
-    directory.flip(name, held.offset + SECTOR + HEADER_BYTES, 1)
-    assert begin(directory).restored.entries == (FOUNDING,)
+    assert decode_header(data, last.offset + 2 * SECTOR, log_id=1, segment=last.segment)
+    directory.flip(name, last.offset + SECTOR + HEADER_BYTES, bit=1)
+    assert open_store(directory).restored.entries == (FOUNDING,)
 
 
 def test_group_of_another_history_of_this_log_is_refused() -> None:
@@ -372,21 +371,20 @@ def test_group_of_another_history_of_this_log_is_refused() -> None:
     checksum chain reveals the problem.
     """
     directory = FaultyDirectory()
-    store = begin(directory).store
-    store.write([Save(1, HardState(1, 7), None, (FOUNDING,))])
-    store.write([Save(2, None, None, (Entry(2, 1, BATCH, 2, b"one"),))])
-    held = tail(directory)
-    name = segment_name(held.segment)
+    store = founded_store(directory)
+    store.write([save_of(Entry(index=2, term=1, kind=BATCH, stamp=2, payload=b"one"))])
+    last = last_group(directory)
+    name = segment_name(last.segment)
     other = directory.copy()
-    begun = Store.open(other, entropy(), SMALL).store
-    begun.write([Save(3, None, None, (Entry(2, 1, BATCH, 2, b"two"),))])
-    store.write([Save(3, HardState(2, 8), None, ())])
-    store.write([Save(4, HardState(3, 8), None, ())])
-    sector = other.read(name)[held.offset + SECTOR :][:SECTOR]
+    diverged = open_store(other).store
+    diverged.write([save_of(Entry(index=2, term=1, kind=BATCH, stamp=2, payload=b"two"))])
+    store.write([save_of(hard_state=HardState(term=2, vote=8))])
+    store.write([save_of(hard_state=HardState(term=3, vote=8))])
+    sector = other.read(name)[last.offset + SECTOR :][:SECTOR]
     assert sector.strip(b"\0")
-    directory.write_at(name, held.offset + SECTOR, sector)
+    directory.write_at(name, last.offset + SECTOR, sector)
     with pytest.raises(UnusableDirectory, match="a group doesn't continue the previous one"):
-        begin(directory)
+        open_store(directory)
 
 
 def test_two_segments_without_a_group_are_refused() -> None:
@@ -400,12 +398,12 @@ def test_two_segments_without_a_group_are_refused() -> None:
     for segment in (first, second):
         directory.create(segment_name(segment), SMALL.largest)
     with pytest.raises(UnusableDirectory, match=f"{segment_name(first)} is damaged at byte 0"):
-        begin(directory)
+        open_store(directory)
 
 
-def test_nothing_found_is_nothing_lost() -> None:
-    """An empty log is valid for a node that has not joined a cluster yet."""
+def test_an_empty_log_opens_if_the_node_has_only_met_a_cluster() -> None:
+    """The node hasn't joined that cluster yet, so it has lost nothing."""
     directory = FaultyDirectory()
-    store = begin(directory).store
+    store = open_store(directory).store
     store.note_cluster(b"m" * 16)
-    assert held_of(begin(directory)) == Held()
+    assert state_of(open_store(directory)) == StoredState()

@@ -27,12 +27,16 @@ def delete(directory: RealDirectory) -> None:
     """Delete the large file, then call `create`, which waits until the space has been freed."""
     directory.unlink("large")
     assert "large" not in directory.list()
-    directory.create("next", 0)
+    directory.create("next", size=0)
 
 
 def test_space_is_freed_gradually_in_the_background_once_the_deletion_is_durable(
     directory: RealDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Freeing it at once could stall the log's syncs.
+
+    If the file shrank before its deletion was durable, a power cut could bring a part of it back.
+    """
     synced: list[object] = []
     large = (tmp_path / "large").stat()
 
@@ -66,13 +70,16 @@ def test_the_next_segment_waits_for_deleted_files_only_if_it_needs_their_space(
     assert (space.for_segment(), pieces) == (0, [True] * 3)
 
 
-def test_a_hard_link_keeps_its_contents(directory: RealDirectory, tmp_path: Path) -> None:
+def test_deleting_a_file_leaves_its_hard_links_intact(
+    directory: RealDirectory, tmp_path: Path
+) -> None:
+    """A deleted file is truncated in steps, which must not destroy a backup that shares it."""
     (tmp_path / "backup").hardlink_to(tmp_path / "large")
     delete(directory)
     assert directory.size("backup") == 7 * MIB
 
 
-def test_a_reader_never_gets_a_truncated_file(
+def test_a_file_that_is_deleted_during_a_read_is_missing_rather_than_truncated(
     directory: RealDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def open_and_delete(*arguments: Any, **options: Any) -> int:

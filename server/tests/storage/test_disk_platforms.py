@@ -43,14 +43,16 @@ def as_on_macos(monkeypatch: pytest.MonkeyPatch, error: int = 0) -> list[str]:
 def test_macos_flushes_the_drive_cache_if_it_can(
     error: int, expected: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """On macOS, a plain `fsync` leaves data in the drive's cache, where a power cut loses it."""
     calls = as_on_macos(monkeypatch, error)
     with closing(RealDirectory(tmp_path / "new")) as directory:
         put(directory, "name", b"content")
-        directory.create("zeros", 4_096)
+        directory.create("zeros", size=4_096)
     assert calls == expected
 
 
-def test_macos_hides_no_failed_flush(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_macos_reports_a_failed_flush(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Falling back to `fsync` after an I/O error would report lost data as synced."""
     as_on_macos(monkeypatch, errno.EIO)
     with closing(RealDirectory(tmp_path)) as directory, pytest.raises(OSError, match="Input/"):
         put(directory, "name", b"content")

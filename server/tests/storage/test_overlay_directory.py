@@ -13,15 +13,15 @@ from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.storage.directory import put
 
 
-def test_changes_are_seen_and_not_made(tmp_path: Path) -> None:
+def test_an_overlay_shows_its_changes_but_leaves_the_real_files_alone(tmp_path: Path) -> None:
     (tmp_path / "kept").write_bytes(b"0123")
     (tmp_path / "gone").write_bytes(b"x")
     directory = OverlayDirectory(RealDirectory(tmp_path, only_check=True))
     assert directory.label == str(tmp_path)
-    directory.write_at("kept", 2, b"ab")
-    directory.write_at("kept", 6, b"c")
+    directory.write_at("kept", offset=2, data=b"ab")
+    directory.write_at("kept", offset=6, data=b"c")
     directory.unlink("gone")
-    directory.create("made", 3)
+    directory.create("made", size=3)
     put(directory, "put", b"content")
     directory.rename("made", "renamed")
     directory.sync("kept")

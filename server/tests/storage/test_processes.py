@@ -23,7 +23,7 @@ from ticketing_server.storage.store import Store
 from ticketing_server.storage.wal import read_log
 
 from tests.storage import killed_writer
-from tests.storage.history import SMALL, entropy
+from tests.storage.stores import SMALL, entropy
 
 SERVER = Path(__file__).parents[2]
 ROUNDS = 20
@@ -61,6 +61,7 @@ def killed_after(path: Path, delay_s: float) -> int:
 
 @pytest.mark.slow
 def test_killed_writer_loses_nothing_that_it_said_was_synced(tmp_path: Path) -> None:
+    """A node acknowledges entries on that report, so they must survive SIGKILL at any moment."""
     random = Random(1)
     before = 0
     for _ in range(ROUNDS):
@@ -81,6 +82,7 @@ def test_killed_writer_loses_nothing_that_it_said_was_synced(tmp_path: Path) -> 
 
 
 def test_second_process_is_refused_and_harms_nothing(tmp_path: Path) -> None:
+    """Two writers would overwrite each other's groups, and vote under one node id."""
     with writing(tmp_path) as process:
         with pytest.raises(UnusableDirectory) as refused:
             RealDirectory(tmp_path)
@@ -110,7 +112,7 @@ def test_log_is_read_beside_a_writer(tmp_path: Path) -> None:
             except FileNotFoundError:
                 continue
             base = replay.mark.snapshot.index if replay.mark else 0
-            entries = [held for held in replay.entries if held.index > base]
+            entries = [stored for stored in replay.entries if stored.index > base]
             assert entries[-1].index >= synced
             assert entries == [
                 killed_writer.entry(index) for index in range(base + 1, entries[-1].index + 1)

@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 from ticketing_server.storage.directory import UnusableDirectory
-from ticketing_server.storage.store import Opened, Store
 from ticketing_server.storage.wal import segments_of
 
 from tests.storage.faulty_directory import FaultyDirectory
-from tests.storage.history import SMALL, Held, Life, entropy, held_of
+from tests.storage.stores import open_store
+from tests.storage.workload import StoredState, Workload, state_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 
@@ -19,19 +19,15 @@ MUTATIONS = 60
 FLIP, RANDOM, ZEROS, CUT, LONGER, GONE = range(6)
 
 
-def begin(directory: FaultyDirectory) -> Opened:
-    return Store.open(directory, entropy(), SMALL)
-
-
-class Remembered(Life):
+class RecordingWorkload(Workload):
     """A workload that records every state the store has been in."""
 
     def __init__(self, random: Random) -> None:
         super().__init__(random)
-        self.ever = [self.held]
+        self.past_states = [self.synced]
 
     def _done(self) -> None:
-        self.ever += self.possible
+        self.past_states += self.possible
         super()._done()
 
 
@@ -58,25 +54,25 @@ def damage(directory: FaultyDirectory, random: Random) -> int:
         data += random.randbytes(random.choice((1, 4096)))
     directory.unlink(name)
     if kind != GONE:
-        directory.create(name, 0)
-        directory.write_at(name, 0, bytes(data))
+        directory.create(name, size=0)
+        directory.write_at(name, offset=0, data=bytes(data))
     return kind
 
 
-def check(whole: FaultyDirectory, life: Remembered, random: Random) -> str:
+def check(whole: FaultyDirectory, workload: RecordingWorkload, random: Random) -> str:
     """Corrupt a copy of the directory once or twice, open it, and return the outcome."""
     directory = whole.copy()
     kinds = {damage(directory, random) for _ in range(random.choice((1, 1, 2)))}
     if "identity" not in directory.list() and not segments_of(directory):
         return "empty"
     try:
-        opened = begin(directory)
+        opened = open_store(directory)
     except UnusableDirectory:
         return "refused"
-    found = held_of(opened)
-    assert found in life.ever
-    assert held_of(begin(directory)) == found
-    if found == life.held:
+    found = state_of(opened)
+    assert found in workload.past_states
+    assert state_of(open_store(directory)) == found
+    if found == workload.synced:
         return "whole"
     # The store must report any lost data, unless the last records were overwritten with zeros.
     # Zeroed records look as if they had never been written.
@@ -85,15 +81,16 @@ def check(whole: FaultyDirectory, life: Remembered, random: Random) -> str:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_whatever_is_damaged_is_found_or_refused(seed: int) -> None:
+def test_random_damage_is_refused_or_yields_a_state_that_was_once_stored(seed: int) -> None:
+    """The store must never invent data, and must report a loss that it can see."""
     random = Random(seed)
     seen: Counter[str] = Counter()
     for actions in (1, 4, 25):
         whole = FaultyDirectory()
-        life = Remembered(random)
-        store = begin(whole).store
+        workload = RecordingWorkload(random)
+        store = open_store(whole).store
         for _ in range(actions):
-            life.act(store)
-        seen.update(check(whole, life, random) for _ in range(MUTATIONS // 3))
+            workload.act(store)
+        seen.update(check(whole, workload, random) for _ in range(MUTATIONS // 3))
     assert min(seen["refused"], seen["whole"]) > 0
-    assert Held() in life.ever
+    assert StoredState() in workload.past_states

@@ -12,7 +12,6 @@ pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; i
 
 import ticketing_rust_node
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
-from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import REPLACED_MAX, Succession
 from ticketing_server.storage import identity, recovery, replaced, stop_files, store, wal
 from ticketing_server.storage.directory import UnusableDirectory
@@ -21,14 +20,13 @@ from ticketing_sim.difference import Difference
 from ticketing_sim.twin_store import Twins, TwinStore, compare_openings
 
 from tests.storage.faulty_directory import FaultyDirectory, PowerLost
-from tests.storage.history import CLUSTER, FOUNDING, SMALL, Life, entropy, held_of
-
-FOUNDED = Save(1, HardState(1, 7), None, (FOUNDING,))
+from tests.storage.stores import CLUSTER, FIRST_SAVE, SMALL, entropy, save_of
+from tests.storage.workload import Workload, state_of
 
 
 def founded(directory: FaultyDirectory) -> TwinStore:
     opened = TwinStore.open(directory, entropy(), SMALL).store
-    opened.write([FOUNDED])
+    opened.write([FIRST_SAVE])
     return opened
 
 
@@ -40,60 +38,67 @@ def files_of(directory: FaultyDirectory) -> dict[str, bytes]:
 def test_the_stores_take_turns_on_one_directory(seed: int) -> None:
     """The files are the same as if Python had written them all, and Rust can read every entry."""
     shared, alone = FaultyDirectory(), FaultyDirectory()
-    life, same_life = Life(Random(seed)), Life(Random(seed))
+    workload, same_workload = Workload(Random(seed)), Workload(Random(seed))
     for kind in (ticketing_rust_node.Store, Store) * 3:
         opened, reference = kind.open(shared, entropy(), SMALL), Store.open(alone, entropy(), SMALL)
-        assert held_of(opened) == life.held
+        assert state_of(opened) == workload.synced
         for _ in range(30):
-            life.act(opened.store)
-            same_life.act(reference.store)
+            workload.act(opened.store)
+            same_workload.act(reference.store)
             assert files_of(shared) == files_of(alone)
-            if kind is not Store and (entries := life.held.restored.entries):
+            if kind is not Store and (entries := workload.synced.restored.entries):
                 assert opened.store.read_entries(entries[0].index, entries[-1].index) == entries
 
 
-def test_nothing_reaches_the_directory_after_a_power_cut() -> None:
+def test_the_rust_store_changes_no_file_after_a_simulated_power_cut() -> None:
     """A clean-up would otherwise run on a machine that has no power."""
 
-    def live(directory: FaultyDirectory) -> None:
-        opened, life = ticketing_rust_node.Store.open(directory, entropy(), SMALL), Life(Random(2))
+    def run_workload(directory: FaultyDirectory) -> None:
+        opened, workload = (
+            ticketing_rust_node.Store.open(directory, entropy(), SMALL),
+            Workload(Random(2)),
+        )
         for _ in range(25):
-            life.act(opened.store)
+            workload.act(opened.store)
 
-    live(whole := FaultyDirectory())
+    run_workload(whole := FaultyDirectory())
     for step in range(1, whole.steps + 1):
         directory = FaultyDirectory()
         directory.lose_power_at = step
         with pytest.raises(PowerLost):
-            live(directory)
+            run_workload(directory)
         assert directory.steps == step
 
 
-def test_an_entry_that_is_damaged_or_deleted_is_not_read() -> None:
+def test_the_rust_store_refuses_to_read_back_a_damaged_or_deleted_entry() -> None:
+    """A Rust leader reads older entries from its disk, and must not send damage to followers."""
     directory = FaultyDirectory()
     rust = ticketing_rust_node.Store.open(directory, entropy(), SMALL).store
-    rust.write([FOUNDED])
-    entries = [Entry(index, 1, BATCH, index, b"%04d" % index * 1000) for index in range(2, 30)]
+    rust.write([FIRST_SAVE])
+    entries = [
+        Entry(index, term=1, kind=BATCH, stamp=index, payload=b"%04d" % index * 1000)
+        for index in range(2, 30)
+    ]
     for entry in entries:
-        rust.write([Save(entry.index, None, None, (entry,))])
+        rust.write([save_of(entry)])
     name = wal.segment_name(2)
     damaged = next(entry for entry in entries if entry.payload in directory.read(name))
-    directory.flip(name, directory.read(name).index(damaged.payload) + 9, 0)
+    directory.flip(name, directory.read(name).index(damaged.payload) + 9, bit=0)
     with pytest.raises(RuntimeError, match=f"/data/{name} is damaged at byte"):
-        rust.read_entries(2, 29)
-    rust.put_snapshot(Snapshot(29, 1, 29, CLUSTER), b"the table")
+        rust.read_entries(first=2, last=29)
+    rust.put_snapshot(Snapshot(index=29, term=1, stamp=29, configuration=CLUSTER), b"the table")
     rust.drop_through(29)
     with pytest.raises(RuntimeError, match="entry 2 is no longer in the log"):
-        rust.read_entries(2, 29)
-    assert rust.read_entries(29, 29) == (entries[-1],)
+        rust.read_entries(first=2, last=29)
+    assert rust.read_entries(first=29, last=29) == (entries[-1],)
 
 
-def test_a_bad_snapshot_file_has_the_same_message() -> None:
+def test_both_stores_report_a_damaged_or_missing_snapshot_alike() -> None:
     directory = FaultyDirectory()
     both = founded(directory)
-    both.put_snapshot(Snapshot(1, 1, 5, CLUSTER), b"the table")
+    both.put_snapshot(Snapshot(index=1, term=1, stamp=5, configuration=CLUSTER), b"the table")
     (name,) = (name for name in directory.list() if name.startswith("snapshot-"))
-    directory.flip(name, 0, 0)
+    directory.flip(name, offset=0, bit=0)
     with pytest.raises(BadSnapshot, match="is damaged"):
         both.read_snapshot(1)
     directory.unlink(name)
@@ -101,11 +106,13 @@ def test_a_bad_snapshot_file_has_the_same_message() -> None:
         both.read_snapshot(1)
 
 
-def test_a_newer_identity_has_the_same_message(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_both_stores_refuse_the_identity_of_a_newer_release_alike(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     directory = FaultyDirectory()
     with monkeypatch.context() as patch:
         patch.setattr(identity, "_MAGIC", identity.MAGIC_PREFIX + b"9")
-        identity.write_identity(directory, identity.Identity(1))
+        identity.write_identity(directory, identity.Identity(node_id=1))
     with pytest.raises(UnusableDirectory, match="the format of a newer release"):
         TwinStore.open(directory, entropy(), SMALL)
 
@@ -121,14 +128,19 @@ def in_both(directory: FaultyDirectory, python: Callable[..., None], *arguments:
 
 
 @pytest.mark.parametrize("name", stop_files.REASONS)
-def test_a_stop_file_has_the_same_message(name: str) -> None:
+def test_both_stores_refuse_a_directory_with_a_stop_file_alike(name: str) -> None:
+    """A node that has stopped for safety must stay stopped when its supervisor restarts it."""
     directory = FaultyDirectory()
     in_both(directory, stop_files.write_stop_file, name)
     with pytest.raises(UnusableDirectory, match="data directory /data is"):
         in_both(directory, stop_files.refuse_if_stopped)
 
 
-def test_the_mark_of_a_conflict_means_nothing_after_an_older_release_has_recovered() -> None:
+def test_a_conflict_file_without_the_retired_file_is_ignored() -> None:
+    """An older release's `recover` deletes only `retired`.
+
+    The leftover must neither keep the node from starting, nor give a later stop the wrong reason.
+    """
     directory = FaultyDirectory()
     in_both(directory, stop_files.write_stop_file, stop_files.CONFLICT)
     directory.unlink(stop_files.RETIRED)
@@ -150,13 +162,15 @@ def test_the_list_of_replaced_clusters_is_read_alike(ousted: int, pending: int) 
     compare_openings(whole, SMALL)
     data = whole.read(replaced.NAME)
     for damaged in (b"", data[:3], bytes(4), data[:-1], b"x" + data[1:]):
-        whole.create(replaced.NAME, 0)
-        whole.write_at(replaced.NAME, 0, damaged)
+        whole.create(replaced.NAME, size=0)
+        whole.write_at(replaced.NAME, offset=0, data=damaged)
         compare_openings(whole, SMALL)
 
 
-def test_other_bytes_are_a_difference(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(wal, "beginning", lambda log_id: wal.Position(0, 0, 0, 0))
+def test_the_comparison_notices_different_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        wal, "beginning", lambda log_id: wal.Position(segment=0, end=0, group=0, chain=0)
+    )
     with pytest.raises(Difference, match=r"open: the next change\[3\]: Python has"):
         founded(FaultyDirectory())
 
@@ -168,16 +182,20 @@ def test_other_bytes_are_a_difference(monkeypatch: pytest.MonkeyPatch) -> None:
         (9000, lambda self: None, "the next change: Python has None"),
     ],
 )
-def test_a_change_that_only_one_store_makes_is_a_difference(
+def test_the_comparison_notices_a_change_that_only_one_store_makes(
     payload_bytes: int, prepare: object, problem: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     both = founded(FaultyDirectory())
     monkeypatch.setattr(Store, "prepare", prepare)
     with pytest.raises(Difference, match=problem):
-        both.write([Save(2, None, None, (Entry(2, 1, BATCH, 2, bytes(payload_bytes)),))])
+        both.write(
+            [save_of(Entry(index=2, term=1, kind=BATCH, stamp=2, payload=bytes(payload_bytes)))]
+        )
 
 
-def test_another_state_or_message_is_a_difference(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_comparison_notices_a_different_state_or_message(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     directory = FaultyDirectory()
     founded(directory)
     with monkeypatch.context() as patch:

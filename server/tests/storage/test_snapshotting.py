@@ -16,18 +16,29 @@ from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_from, make_snapshot
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import BATCH, NOOP, Entry, HardState
-from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 from ticketing_server.table import batches
 from ticketing_server.table.link import Link
 
-from tests.storage.history import CLUSTER, FOUNDING, SMALL, entropy
+from tests.storage.stores import CLUSTER, FOUNDING, SMALL, entropy, save_of
 
 ENTRIES = (
     FOUNDING,
-    Entry(2, 1, NOOP, 20, payloads.encode_noop(Limits(), 5000, 1 << 60)),
+    Entry(
+        index=2,
+        term=1,
+        kind=NOOP,
+        stamp=20,
+        payload=payloads.encode_noop(Limits(), failover_grace_ms=5000, token_floor=1 << 60),
+    ),
     *(
-        Entry(index, 1, BATCH, index * 10, batches.encode([batches.connect(Link(1, index, b""))]))
+        Entry(
+            index,
+            term=1,
+            kind=BATCH,
+            stamp=index * 10,
+            payload=batches.encode([batches.connect(Link(term=1, number=index, client=b""))]),
+        )
         for index in range(3, 40)
     ),
 )
@@ -43,41 +54,46 @@ def directory(tmp_path: Path) -> Iterator[RealDirectory]:
 @pytest.fixture
 def store(directory: RealDirectory) -> Store:
     store = Store.open(directory, entropy(), SMALL).store
-    store.write([Save(1, HardState(1, 7), None, ENTRIES[:30])])
+    store.write([save_of(*ENTRIES[:30], hard_state=HardState(term=1, vote=7))])
     return store
 
 
 def test_snapshot_is_made_beside_an_open_store(tmp_path: Path, store: Store) -> None:
-    file, checksum = asyncio.run(make_snapshot(tmp_path, 20))
+    """The helper process gets the same bytes from the files as from a replay of all entries."""
+    file, checksum = asyncio.run(make_snapshot(tmp_path, index=20))
     assert (file, checksum) == snapshot_file.make(None, ENTRIES, 20)
     meta, _ = snapshot_file.decode(file)
     assert meta.index == 20
     assert meta.configuration == CLUSTER
     store.put_snapshot(meta, file)
     store.drop_through(20)
-    store.write([Save(2, None, None, ENTRIES[30:])])
-    assert asyncio.run(make_snapshot(tmp_path, 39)) == snapshot_file.make(None, ENTRIES, 39)
+    store.write([save_of(*ENTRIES[30:])])
+    assert asyncio.run(make_snapshot(tmp_path, index=39)) == snapshot_file.make(None, ENTRIES, 39)
 
 
-def test_what_is_not_on_disk_is_no_snapshot(tmp_path: Path, store: Store) -> None:
+def test_a_snapshot_fails_if_the_log_lacks_its_last_entry(tmp_path: Path, store: Store) -> None:
+    """Otherwise, the snapshot would claim to cover an entry that it hasn't applied."""
     with pytest.raises(
         SnapshotFailed, match="the log reaches entry 30, but the snapshot needs entry 31"
     ):
-        asyncio.run(make_snapshot(tmp_path, 31))
+        asyncio.run(make_snapshot(tmp_path, index=31))
 
 
-def test_directory_that_is_none_is_no_snapshot(tmp_path: Path) -> None:
+def test_a_snapshot_of_a_missing_or_empty_directory_fails(tmp_path: Path) -> None:
     with pytest.raises(SnapshotFailed, match="can't be used: No such file or directory"):
-        asyncio.run(make_snapshot(tmp_path / "none", 31))
+        asyncio.run(make_snapshot(tmp_path / "none", index=31))
     (tmp_path / "empty").mkdir()
     with pytest.raises(SnapshotFailed, match="empty is not a data directory"):
-        asyncio.run(make_snapshot(tmp_path / "empty", 31))
+        asyncio.run(make_snapshot(tmp_path / "empty", index=31))
 
 
-def test_reader_holds_nothing(tmp_path: Path, directory: RealDirectory, store: Store) -> None:
+def test_a_reader_takes_no_lock_and_creates_no_file(
+    tmp_path: Path, directory: RealDirectory, store: Store
+) -> None:
+    """A helper process that outlives its server must not keep the next server from starting."""
     reader = RealDirectory(tmp_path, is_reader=True)
     names = reader.list()
-    assert make_from(reader, 30) == snapshot_file.make(None, ENTRIES, 30)
+    assert make_from(reader, index=30) == snapshot_file.make(None, ENTRIES, 30)
     assert reader.list() == names
     directory.close()
     RealDirectory(tmp_path).close()
@@ -98,9 +114,11 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[tuple[subprocess.Popen[byte
     return found
 
 
-def test_cancelled_it_ends_the_process(tmp_path: Path, store: Store, started: list[Any]) -> None:
+def test_cancelling_a_snapshot_ends_the_helper_process(
+    tmp_path: Path, store: Store, started: list[Any]
+) -> None:
     async def cancel() -> None:
-        making = asyncio.create_task(make_snapshot(tmp_path, 20))
+        making = asyncio.create_task(make_snapshot(tmp_path, index=20))
         while not started:
             await asyncio.sleep(0.01)
         making.cancel()
@@ -114,11 +132,11 @@ def test_cancelled_it_ends_the_process(tmp_path: Path, store: Store, started: li
         os.kill(child.pid, 0)
 
 
-def test_secrets_of_the_server_are_not_handed_on(
+def test_the_helper_process_does_not_inherit_the_servers_secrets(
     tmp_path: Path, store: Store, started: list[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TICKETING_CLUSTER_SECRET", "not for others")
-    asyncio.run(make_snapshot(tmp_path, 20))
+    asyncio.run(make_snapshot(tmp_path, index=20))
     ((_, given),) = started
     assert "PATH" in given
     assert not [name for name in given if name.startswith("TICKETING_")]
@@ -129,5 +147,5 @@ def test_the_server_is_not_forked(tmp_path: Path, store: Store) -> None:
     uvloop = pytest.importorskip("uvloop", reason="only uvloop forks to start a subprocess")
     forks: list[None] = []
     os.register_at_fork(before=lambda: forks.append(None))
-    uvloop.run(make_snapshot(tmp_path, 20))
+    uvloop.run(make_snapshot(tmp_path, index=20))
     assert not forks

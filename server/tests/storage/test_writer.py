@@ -20,7 +20,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 
 from tests.storage.faulty_directory import FaultyDirectory
-from tests.storage.history import CLUSTER, FOUNDING, SMALL, entropy
+from tests.storage.stores import CLUSTER, FIRST_SAVE, open_store, save_of
 
 
 class SlowDirectory(FaultyDirectory):
@@ -43,7 +43,7 @@ class Loop:
     """A stand-in for the event loop that collects the writer's notifications."""
 
     def __init__(self) -> None:
-        self.told: SimpleQueue[tuple[str, object]] = SimpleQueue()
+        self.reports: SimpleQueue[tuple[str, object]] = SimpleQueue()
 
     def call_soon(self, event: Callable[..., None], *arguments: object) -> None:
         event(*arguments)
@@ -51,30 +51,30 @@ class Loop:
     def events(self) -> Events:
         return Events(
             self.call_soon,
-            lambda number, seconds: self.told.put(("synced", number)),
-            lambda is_full: self.told.put(("full", is_full)),
-            lambda error: self.told.put(("failed", error)),
+            lambda number, seconds: self.reports.put(("synced", number)),
+            lambda is_full: self.reports.put(("full", is_full)),
+            lambda error: self.reports.put(("failed", error)),
         )
 
     def next(self) -> tuple[str, object]:
-        return self.told.get(timeout=WAIT_S)
+        return self.reports.get(timeout=WAIT_S)
 
 
 def entry(index: int, size: int = 100) -> Entry:
-    return Entry(index, 1, BATCH, index * 10, bytes(size))
+    return Entry(index, term=1, kind=BATCH, stamp=index * 10, payload=bytes(size))
 
 
 def save(number: int, size: int = 100) -> Save:
     """Return a `Save` that contains the log entry with index `number`."""
     if number == 1:
-        return Save(1, HardState(1, 7), None, (FOUNDING,))
-    return Save(number, None, None, (entry(number, size),))
+        return FIRST_SAVE
+    return save_of(entry(number, size), number=number)
 
 
 @contextmanager
 def writing(directory: FaultyDirectory) -> Iterator[tuple[Loop, Writer, Store]]:
     loop = Loop()
-    store = Store.open(directory, entropy(), SMALL).store
+    store = open_store(directory).store
     writer = Writer(store, loop.events())
     try:
         yield loop, writer, store
@@ -82,7 +82,8 @@ def writing(directory: FaultyDirectory) -> Iterator[tuple[Loop, Writer, Store]]:
         writer.close()
 
 
-def test_what_queues_during_a_sync_is_one_group() -> None:
+def test_saves_that_queue_during_a_sync_share_the_next_sync() -> None:
+    """With a sync for each save, the disk's latency would limit the throughput."""
     directory = SlowDirectory()
     with writing(directory) as (loop, writer, _store):
         directory.gate.clear()
@@ -93,55 +94,63 @@ def test_what_queues_during_a_sync_is_one_group() -> None:
             writer.save(save(number))
         directory.gate.set()
         assert [loop.next(), loop.next()] == [("synced", 1), ("synced", 39)]
-    assert Store.open(directory, entropy(), SMALL).restored.entries[-1].index == 39
+    assert open_store(directory).restored.entries[-1].index == 39
 
 
-def test_installed_snapshot_begins_a_group_and_calls_keep_their_turn() -> None:
+def test_batching_keeps_the_order_and_starts_a_group_at_an_installed_snapshot() -> None:
+    """A reported number stands for all earlier saves, so no job may overtake another."""
     directory = SlowDirectory()
-    snapshot = Snapshot(50, 2, 500, CLUSTER)
+    snapshot = Snapshot(index=50, term=2, stamp=500, configuration=CLUSTER)
     with writing(directory) as (loop, writer, store):
         directory.gate.clear()
         directory.waiting.clear()
         writer.save(save(1))
         assert directory.waiting.wait(WAIT_S)
         writer.save(save(2))
-        writer.save(Save(3, HardState(2), snapshot, ()), b"file")
-        writer.save(_in_term(4, 51))
-        writer.note_cluster(b"m" * 16, lambda: loop.told.put(("noted", store.identity.cluster_id)))
-        writer.save(_in_term(5, 52))
+        writer.save(save_of(hard_state=HardState(term=2), snapshot=snapshot, number=3), b"file")
+        writer.save(save_in_term_2(number=4, index=51))
+        writer.note_cluster(
+            b"m" * 16, lambda: loop.reports.put(("noted", store.identity.cluster_id))
+        )
+        writer.save(save_in_term_2(number=5, index=52))
         directory.gate.set()
-        told = [loop.next() for _ in range(5)]
-    assert told == [
+        reports = [loop.next() for _ in range(5)]
+    assert reports == [
         ("synced", 1),
         ("synced", 2),
         ("synced", 4),
         ("noted", b"m" * 16),
         ("synced", 5),
     ]
-    opened = Store.open(directory, entropy(), SMALL)
+    opened = open_store(directory)
     assert opened.restored.snapshot == snapshot
-    assert [held.index for held in opened.restored.entries] == [51, 52]
+    assert [stored.index for stored in opened.restored.entries] == [51, 52]
     assert opened.snapshot_file == b"file"
 
 
-def _in_term(number: int, index: int) -> Save:
-    return Save(number, None, None, (Entry(index, 2, BATCH, index * 10, b""),))
+def save_in_term_2(number: int, index: int) -> Save:
+    return save_of(Entry(index, term=2, kind=BATCH, stamp=index * 10, payload=b""), number=number)
 
 
-def test_own_snapshot_is_marked_and_the_log_dropped() -> None:
+def test_storing_a_snapshot_deletes_the_segments_that_it_covers() -> None:
     directory = FaultyDirectory()
     with writing(directory) as (loop, writer, store):
         for number in range(1, 61):
-            writer.save(save(number, 3000))
+            writer.save(save(number, size=3000))
         while loop.next() != ("synced", 60):
             pass
-        snapshot = Snapshot(55, 1, 550, CLUSTER)
+        snapshot = Snapshot(index=55, term=1, stamp=550, configuration=CLUSTER)
         before = store.wal_bytes
-        writer.put_snapshot(snapshot, b"file", 50, lambda error: loop.told.put(("kept", not error)))
+        writer.put_snapshot(
+            snapshot,
+            b"file",
+            drop_through=50,
+            done=lambda error: loop.reports.put(("kept", not error)),
+        )
         assert loop.next() == ("kept", True)
         assert store.read_snapshot(55) == b"file"
         assert store.wal_bytes < before
-    assert Store.open(directory, entropy(), SMALL).restored.snapshot == snapshot
+    assert open_store(directory).restored.snapshot == snapshot
 
 
 def test_closing_waits_for_a_snapshot_that_is_being_written(
@@ -164,11 +173,11 @@ def test_closing_waits_for_a_snapshot_that_is_being_written(
     monkeypatch.setattr(os, "fdatasync", slow)
     loop = Loop()
     directory = RealDirectory(tmp_path / "data")
-    writer = Writer(Store.open(directory, entropy(), SMALL).store, loop.events())
+    writer = Writer(open_store(directory).store, loop.events())
     writer.save(save(1))
     assert loop.next() == ("synced", 1)
-    snapshot = Snapshot(1, 1, 10, CLUSTER)
-    writer.put_snapshot(snapshot, b"s" * 1_000, 0)
+    snapshot = Snapshot(index=1, term=1, stamp=10, configuration=CLUSTER)
+    writer.put_snapshot(snapshot, b"s" * 1_000, drop_through=0)
     assert begun.wait(WAIT_S)
 
     def close() -> None:
@@ -186,47 +195,56 @@ def test_closing_waits_for_a_snapshot_that_is_being_written(
         closing.join(WAIT_S)
     assert not any(other.read_bytes() for other in others)
     again = RealDirectory(tmp_path / "data")
-    opened = Store.open(again, entropy(), SMALL)
+    opened = open_store(again)
     again.close()
     assert (opened.restored.snapshot, opened.snapshot_file) == (snapshot, b"s" * 1_000)
 
 
-def test_failed_write_is_told_once_and_nothing_is_written_after_it() -> None:
+def test_a_failed_write_is_reported_once_and_nothing_is_written_after_it() -> None:
+    """A later sync would make the node acknowledge the failed save too."""
     directory = FaultyDirectory()
     with writing(directory) as (loop, writer, _store):
         writer.save(save(1))
         assert loop.next() == ("synced", 1)
         directory.fail_from = directory.steps + 1
         writer.save(save(2))
-        told, error = loop.next()
-        assert told == "failed"
+        kind, error = loop.next()
+        assert kind == "failed"
         assert isinstance(error, OSError)
         assert error.errno == errno.EIO
         directory.fail_from = None
         writer.save(save(3))
-    assert loop.told.empty()
-    entries = Store.open(directory, entropy(), SMALL).restored.entries
-    assert [held.index for held in entries] == [1, 2]
+    assert loop.reports.empty()
+    entries = open_store(directory).restored.entries
+    assert [stored.index for stored in entries] == [1, 2]
 
 
-def test_snapshot_that_cannot_be_kept_ends_the_process() -> None:
+def test_an_io_error_while_storing_a_snapshot_is_reported_as_fatal() -> None:
     directory = FaultyDirectory()
     with writing(directory) as (loop, writer, _store):
         writer.save(save(1))
         assert loop.next() == ("synced", 1)
         directory.fail_from = directory.steps + 1
-        writer.put_snapshot(Snapshot(1, 1, 10, CLUSTER), b"file", 0)
+        writer.put_snapshot(
+            Snapshot(index=1, term=1, stamp=10, configuration=CLUSTER), b"file", drop_through=0
+        )
         assert loop.next()[0] == "failed"
 
 
-def test_own_snapshot_without_room_is_given_up() -> None:
+def test_a_snapshot_that_does_not_fit_is_abandoned_and_the_log_continues() -> None:
+    """The log still has all entries, so the node has no reason to stop."""
     directory = FaultyDirectory()
     with writing(directory) as (loop, writer, store):
         writer.save(save(1))
         assert loop.next() == ("synced", 1)
         directory.room = directory.used + 1000
-        snapshot = Snapshot(1, 1, 10, CLUSTER)
-        writer.put_snapshot(snapshot, bytes(2000), 0, lambda no: loop.told.put(("kept", not no)))
+        snapshot = Snapshot(index=1, term=1, stamp=10, configuration=CLUSTER)
+        writer.put_snapshot(
+            snapshot,
+            bytes(2000),
+            drop_through=0,
+            done=lambda error: loop.reports.put(("kept", not error)),
+        )
         assert loop.next() == ("kept", False)
         assert store.snapshot is None
         assert not [name for name in directory.list() if name.startswith("snapshot")]
@@ -234,14 +252,17 @@ def test_own_snapshot_without_room_is_given_up() -> None:
         assert loop.next() == ("synced", 2)
 
 
-def test_full_disk_is_told_and_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_writer_reports_a_full_disk_and_notices_when_space_returns(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A node with a full disk takes no entries, so the writer must retry without a new save."""
     monkeypatch.setattr("ticketing_server.driver.disk.writer.RETRY_FULL_S", 0.01)
     directory = FaultyDirectory()
     with writing(directory) as (loop, writer, _store):
         writer.save(save(1))
         assert loop.next() == ("synced", 1)
         directory.room = directory.used + 1000
-        writer.save(save(2, 15000))
+        writer.save(save(2, size=15000))
         assert sorted([loop.next(), loop.next()]) == [("full", True), ("synced", 2)]
         directory.room = None
         assert loop.next() == ("full", False)

@@ -2,58 +2,46 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from random import Random
 from typing import NamedTuple
 
-from ticketing_server.raft.configuration import Configuration, encode_founding
-from ticketing_server.raft.messages import BATCH, FOUND, Entry, HardState, Snapshot
+from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
-from ticketing_server.storage.store import Opened, Sizes, Store
+from ticketing_server.storage.store import Opened, Store
 
-SMALL = Sizes(32 * 1024, 96 * 1024)
-CLUSTER = Configuration(b"c" * 16, ((0, 7), (1, 8), (2, 9)), 3)
-FOUNDING = Entry(1, 1, FOUND, 5, encode_founding(CLUSTER))
+from tests.storage.stores import CLUSTER, FOUNDING
 
 
-def entropy() -> Iterator[int]:
-    """Yield predictable numbers for generating a node's identity."""
-    number = 1000
-    while True:
-        number += 1
-        yield number
-
-
-class Held(NamedTuple):
+class StoredState(NamedTuple):
     """The state that a store recovers when it is opened."""
 
     restored: Restored = Restored()
     file: bytes | None = None
 
-    def step(self, part: HardState | Entry | tuple[Snapshot, bytes, bool]) -> Held:
+    def step(self, part: HardState | Entry | tuple[Snapshot, bytes, bool]) -> StoredState:
         """Return the state after applying one more record."""
         hard, snapshot, entries = self.restored
         if isinstance(part, HardState):
-            return Held(Restored(part, snapshot, entries), self.file)
+            return StoredState(Restored(part, snapshot, entries), self.file)
         base = 0 if snapshot is None else snapshot.index
         if isinstance(part, Entry):
             kept = entries[: part.index - base - 1]
-            return Held(Restored(hard, snapshot, (*kept, part)), self.file)
+            return StoredState(Restored(hard, snapshot, (*kept, part)), self.file)
         new, file, installs = part
         kept = () if installs else entries[new.index - base :]
-        return Held(Restored(hard, new, kept), file)
+        return StoredState(Restored(hard, new, kept), file)
 
 
-class Life:
+class Workload:
     """Drives a store with random operations of the kind that Raft would issue."""
 
-    def __init__(self, random: Random, held: Held = Held()) -> None:  # noqa: B008
+    def __init__(self, random: Random, state: StoredState = StoredState()) -> None:  # noqa: B008
         """Start from the state left by the previous run."""
         self.random = random
-        self.held = held
+        self.synced = state
         """The state that has been synced."""
-        self.possible: list[Held] = [held]
+        self.possible: list[StoredState] = [state]
         """The states that could be recovered if power were lost now."""
         self._number = 0
 
@@ -64,11 +52,11 @@ class Life:
         through.
         """
         choice = self.random.random()
-        if not self._last and self.held.restored.snapshot is None:
+        if not self._last_index and self.synced.restored.snapshot is None:
             self._save(store, [self._founding()])
         elif choice < 0.06:
             self._install(store)
-        elif choice < 0.16 and self.held.restored.entries:
+        elif choice < 0.16 and self.synced.restored.entries:
             self._snapshot(store)
         elif choice < 0.2:
             store.note_cluster(CLUSTER.cluster_id)
@@ -76,12 +64,12 @@ class Life:
             self._save(store, self._saves())
 
     @property
-    def _last(self) -> int:
-        _, snapshot, entries = self.held.restored
+    def _last_index(self) -> int:
+        _, snapshot, entries = self.synced.restored
         return entries[-1].index if entries else 0 if snapshot is None else snapshot.index
 
     def _founding(self) -> Save:
-        return self._numbered(HardState(1, 7), (FOUNDING,))
+        return self._numbered(HardState(term=1, vote=7), (FOUNDING,))
 
     def _numbered(
         self, hard: HardState | None, entries: tuple[Entry, ...], snapshot: Snapshot | None = None
@@ -91,10 +79,10 @@ class Life:
 
     def _saves(self) -> list[Save]:
         """Generate a random batch of writes: term changes, votes and new or replaced entries."""
-        held = self.held
+        state = self.synced
         saves = []
         for _ in range(self.random.choice((1, 1, 1, 2, 3))):
-            hard, snapshot, entries = held.restored
+            hard, snapshot, entries = state.restored
             base = 0 if snapshot is None else snapshot.index
             last = entries[-1].index if entries else base
             new: HardState | None = None
@@ -110,7 +98,7 @@ class Life:
             )
             save = self._numbered(new, added)
             saves.append(save)
-            held = _after(held, save)[-1]
+            state = _after(state, save)[-1]
         return saves
 
     def _entry(self, index: int, term: int) -> Entry:
@@ -118,42 +106,42 @@ class Life:
         return Entry(index, term, BATCH, index * 10, self.random.randbytes(size))
 
     def _save(self, store: Store, saves: list[Save]) -> None:
-        self.possible = [self.held]
+        self.possible = [self.synced]
         for save in saves:
             self.possible += _after(self.possible[-1], save)
         store.write(saves)
         self._done()
 
     def _install(self, store: Store) -> None:
-        index = self._last + self.random.randrange(-3, 20)
-        snapshot = self.held.restored.snapshot
+        index = self._last_index + self.random.randrange(-3, 20)
+        snapshot = self.synced.restored.snapshot
         if index <= max(1, 0 if snapshot is None else snapshot.index):
             return
-        term = self.held.restored.hard_state.term + 1
+        term = self.synced.restored.hard_state.term + 1
         new = Snapshot(index, term, index * 10, CLUSTER)
         file = self.random.randbytes(self.random.choice((10, 3000)))
-        hard = HardState(term, None)
+        hard = HardState(term, vote=None)
         entries = tuple(self._entry(index + 1 + n, term) for n in range(self.random.choice((0, 2))))
         save = self._numbered(hard, entries, new)
-        self.possible = [self.held, *_after(self.held, save, file)]
+        self.possible = [self.synced, *_after(self.synced, save, file)]
         store.write([save], file)
         self._done()
 
     def _snapshot(self, store: Store) -> None:
-        entry = self.random.choice(self.held.restored.entries)
+        entry = self.random.choice(self.synced.restored.entries)
         new = Snapshot(entry.index, entry.term, entry.stamp, CLUSTER)
         file = self.random.randbytes(self.random.choice((10, 3000)))
-        self.possible = [self.held, self.held.step((new, file, False))]
+        self.possible = [self.synced, self.synced.step((new, file, False))]
         store.put_snapshot(new, file)
         self._done()
         store.drop_through(max(0, entry.index - self.random.choice((0, 3))))
 
     def _done(self) -> None:
-        self.held = self.possible[-1]
-        self.possible = [self.held]
+        self.synced = self.possible[-1]
+        self.possible = [self.synced]
 
 
-def _after(held: Held, save: Save, file: bytes = b"") -> list[Held]:
+def _after(state: StoredState, save: Save, file: bytes = b"") -> list[StoredState]:
     """Return the state after each record is written.
 
     An interrupted write can leave the store in any of these states.
@@ -165,11 +153,11 @@ def _after(held: Held, save: Save, file: bytes = b"") -> list[Held]:
     if save.snapshot is not None:
         parts.append((save.snapshot, file, True))
     for part in (*parts, *save.entries):
-        held = held.step(part)
-        steps.append(held)
-    return steps or [held]
+        state = state.step(part)
+        steps.append(state)
+    return steps or [state]
 
 
-def held_of(opened: Opened) -> Held:
+def state_of(opened: Opened) -> StoredState:
     """Return the state that a store recovered."""
-    return Held(opened.restored, opened.snapshot_file)
+    return StoredState(opened.restored, opened.snapshot_file)
