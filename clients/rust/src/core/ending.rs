@@ -11,8 +11,8 @@ use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{
-    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_AUTH_RETRY_MS, CLIENT_WAIT_OVERRUN_MS, OP_ACQUIRE_LIMITED,
-    OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
+    CLIENT_AUTH_RETRY_FOR_MS_MIN, CLIENT_WAIT_OVERRUN_MS, OP_ACQUIRE_LIMITED, OP_CANCEL, OP_EXTEND,
+    OP_INSPECT, OP_RELEASE, WAIT_MS_TRY,
 };
 use crate::wire::requests as frames;
 use crate::wire::SHARING_VERSION;
@@ -117,21 +117,18 @@ impl Core {
             } else if self.is_cleanup_obsolete(key, now_ns) {
                 let id = self.requests[key].id;
                 self.remove_pending(id);
-                self.abort_request(key, error.clone(), now_ns);
-            } else if let Some(Release::Pending(calls)) =
-                ticket.map(|ticket| &mut self.tickets[ticket].release)
-            {
-                for call in std::mem::take(calls) {
-                    self.settle_call(Some(call), Err(error.clone()));
+                if !self.requests[key].settled {
+                    self.abort_request(key, error.clone(), now_ns);
                 }
+            } else if let Some(ticket) = ticket {
+                self.fail_release_calls(ticket, error);
             }
         }
         self.has_pending_cleanup()
     }
 
     /// Returns whether the client should give up on this release or cancel request after an
-    /// authentication error. It gives up if the ticket or waiter will have expired on the server
-    /// before the next retry.
+    /// authentication error. It gives up if the ticket or waiter has had time to expire.
     fn is_cleanup_obsolete(&self, key: RequestKey, now_ns: i64) -> bool {
         let request = &self.requests[key];
         let for_ms = request.lease_ms.max(CLIENT_AUTH_RETRY_FOR_MS_MIN);
@@ -139,7 +136,7 @@ impl Core {
             .ticket
             .map_or(0, |ticket| self.tickets[ticket].expires_ns);
         let until_ns = lease_ends_ns.max(request.called_ns + i64::from(for_ms) * NS_PER_MS);
-        now_ns + i64::from(CLIENT_AUTH_RETRY_MS) * NS_PER_MS > until_ns
+        now_ns >= until_ns
     }
 
     pub(super) fn send_cancel(&mut self, acquire: RequestKey, now_ns: i64) {

@@ -111,6 +111,18 @@ impl Core {
         self.complete_release(key, None, now_ns);
     }
 
+    /// Fails the calls that wait for a release request, which stays queued. If the ticket was lost
+    /// before its release, the loss outranks `error`.
+    pub(super) fn fail_release_calls(&mut self, key: TicketKey, error: &Error) {
+        let ticket = &mut self.tickets[key];
+        let error = ticket.release_error.as_ref().unwrap_or(error).clone();
+        if let Release::Pending(calls) = &mut ticket.release {
+            for call in std::mem::take(calls) {
+                self.settle_call(Some(call), Err(error.clone()));
+            }
+        }
+    }
+
     /// Completes a release request and notifies all waiting callers. If the ticket was already
     /// marked as lost, its state does not change.
     pub(super) fn complete_release(&mut self, key: RequestKey, error: Option<Error>, now_ns: i64) {

@@ -33,9 +33,9 @@ impl Backoff {
         self.step = 0;
     }
 
-    /// Shortens the back-off, so that the client waits only briefly before reconnecting.
+    /// Makes the client wait for the minimum back-off delay before it reconnects.
     pub(crate) fn shorten(&mut self) {
-        self.step = self.step.min(1);
+        self.step = 1;
     }
 
     /// Returns the delay before the endpoints are tried again. The first delay after a reset is 0.
@@ -48,11 +48,12 @@ impl Backoff {
         let base_ms = (i64::from(CLIENT_BACKOFF_MS_MIN) << (step - 1).min(16))
             .min(i64::from(CLIENT_BACKOFF_MS_MAX));
         self.drawn += 1;
-        let digest = Sha256::digest([&self.seed[..], &self.drawn.to_be_bytes()].concat());
+        let digest =
+            Sha256::digest([&self.seed[..], b"back-off", &self.drawn.to_be_bytes()].concat());
         let drawn = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
         let base_ns = base_ms * NS_PER_MS;
         let spread_ns = base_ns * i64::from(CLIENT_BACKOFF_JITTER_PERCENT) / 100;
-        base_ns - spread_ns + ((2 * spread_ns * i64::from(drawn >> 8)) >> 24)
+        base_ns - spread_ns + ((spread_ns * i64::from(drawn)) >> 31)
     }
 }
 
@@ -61,6 +62,14 @@ impl Backoff {
 pub(crate) struct Attempt {
     pub(crate) endpoint: Endpoint,
     pub(crate) address: Option<SocketAddr>,
+}
+
+impl Attempt {
+    /// Returns the resolved address, or the endpoint's own if its host is an IP address.
+    fn known_address(&self) -> Option<SocketAddr> {
+        self.address
+            .or_else(|| self.endpoint.to_string().parse().ok())
+    }
 }
 
 impl From<&Endpoint> for Attempt {
@@ -205,7 +214,7 @@ impl Rounds {
         let Some(endpoint) = self.endpoint().cloned() else {
             return;
         };
-        let lost = self.lost.as_ref().and_then(|attempt| attempt.address);
+        let lost = self.lost.as_ref().and_then(Attempt::known_address);
         addresses.sort_by_key(|address| Some(*address) == lost);
         for address in addresses.into_iter().rev() {
             self.queue.push_front(Attempt {

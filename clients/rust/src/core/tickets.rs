@@ -69,7 +69,7 @@ pub(crate) struct Held {
     pub(super) acquire: Option<RequestKey>,
     pub(super) granted_ns: i64,
     pub(super) expires_ns: i64,
-    pub(super) state: State,
+    pub(crate) state: State,
     /// The reason the ticket was lost.
     pub(super) loss: Option<Error>,
     /// When the next automatic renewal is due.

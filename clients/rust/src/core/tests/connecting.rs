@@ -96,7 +96,7 @@ fn an_auth_error_fails_calls_and_keeps_their_cleanups() {
             ticket: grant.ticket,
         })
         .0;
-    rig.lose_connection();
+    rig.redial();
     rig.refuse_secret();
     for call in [&waiting, &ping, &never_sent, &release] {
         assert_eq!(rig.failed(call).kind(), Kind::Auth);
@@ -149,7 +149,7 @@ fn an_auth_error_fails_every_extend_but_keeps_the_ticket() {
     };
     let extends = [rig.start(command()).0, rig.start(command()).0];
     rig.written();
-    rig.lose_connection();
+    rig.redial();
     rig.refuse_secret();
     for extend in &extends {
         assert_eq!(rig.failed(extend).kind(), Kind::Auth);
@@ -170,7 +170,7 @@ fn an_auth_error_is_retried_every_second_while_a_cleanup_is_pending() {
             ticket: grant.ticket,
         });
         rig.written();
-        rig.lose_connection();
+        rig.redial();
         let first = rig.connects.len();
         rig.refuse_secret();
         while rig.connects.len() < first + 100 {
@@ -223,7 +223,7 @@ fn an_auth_error_releases_an_undelivered_ticket() {
         &[("request_id", 1), ("token", 9), ("waited_ms", 60_000)],
     );
     rig.written();
-    rig.lose_connection();
+    rig.redial();
     rig.refuse_secret();
     assert_eq!(rig.failed(&call).kind(), Kind::Auth);
     rig.pass(1000);
@@ -244,6 +244,7 @@ fn an_auth_error_on_an_established_connection_keeps_releases() {
     rig.refuse(0, 3);
     assert_eq!(rig.failed(&ping).kind(), Kind::Auth);
     assert_eq!(rig.failed(&release).kind(), Kind::Auth);
+    rig.pass(75); // The shortest back-off, with the most jitter.
     rig.welcome(0, b"");
     assert_eq!(rig.written(), ["release request_id=3 token=9 k"]);
 }
@@ -254,14 +255,8 @@ fn an_auth_error_on_an_established_connection_keeps_releases() {
 fn a_short_connection_with_a_reply_limits_the_backoff_to_50_ms() {
     let (mut rig, _) = Rig::hold(None);
     let (first, until) = (rig.connects.len(), rig.now + NS_PER_S);
-    rig.lose_connection();
-    assert_eq!(
-        rig.connects.len(),
-        first + 1,
-        "after a loss the client tries at once"
-    );
+    rig.redial();
     while rig.now < until && rig.connects.len() < first + 100 {
-        let attempts = rig.connects.len();
         rig.welcome(0, b"");
         let extend = rig.written().pop().expect("an extend");
         let id = extend
@@ -270,10 +265,7 @@ fn a_short_connection_with_a_reply_limits_the_backoff_to_50_ms() {
             .and_then(|id| id.parse().ok())
             .expect("its id");
         rig.reply("extended", &[("request_id", id), ("lease_ms", 30_000)]);
-        rig.lose_connection();
-        while rig.connects.len() == attempts {
-            rig.pass(1);
-        }
+        rig.redial();
     }
     let made = rig.connects.len() - first;
     assert!((15..=25).contains(&made), "{made} connections in a second");

@@ -247,6 +247,19 @@ impl Rig {
         self.enter(|core, now| core.disconnected(serial, Error::new(Kind::Connection, "cut"), now));
     }
 
+    /// Loses the connection, and lets time pass until the client dials again.
+    fn redial(&mut self) {
+        let attempts = self.connects.len();
+        self.lose_connection();
+        for _ in 0..1500 {
+            if self.connects.len() > attempts {
+                return;
+            }
+            self.pass(1);
+        }
+        panic!("the client did not dial within the longest back-off");
+    }
+
     fn pass(&mut self, ms: i64) {
         let until = self.now + ms * NS_PER_MS;
         while self.core.deadlines.next_ns() <= until {

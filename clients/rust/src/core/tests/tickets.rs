@@ -113,7 +113,7 @@ fn a_reconnect_resends_pending_requests_and_revalidates_tickets() {
     let (mut rig, grant) = Rig::hold(Some(60_000));
     let waiting = rig.acquire("other", None, None);
     assert_eq!(rig.written().len(), 1);
-    rig.lose_connection();
+    rig.redial();
     rig.welcome(0, b"");
     let sent = rig.written();
     assert_eq!(
@@ -145,7 +145,7 @@ fn a_resent_release_succeeds_on_not_held() {
         })
         .0;
     rig.written();
-    rig.lose_connection();
+    rig.redial();
     rig.welcome(0, b"");
     assert_eq!(rig.written(), ["release request_id=2 token=9 k"]);
     rig.reply("not_held", &[("request_id", 2)]);
@@ -333,7 +333,7 @@ fn an_extend_that_is_unanswered_at_a_hand_over_is_not_sent_again() {
     rig.written();
     rig.enter(|core, now| core.hand_over(grant.ticket, now))
         .expect("a reference");
-    rig.lose_connection();
+    rig.redial();
     rig.welcome(0, b"");
     assert!(rig.written().is_empty());
 }
