@@ -8,6 +8,12 @@ foreach(test core_test core_sharing_test core_waiting_test vectors_test secrets_
   add_test(NAME ${test} COMMAND ${test})
 endforeach()
 
+# The lockstep suite runs this program (see conformance/LOCKSTEP.md).
+add_executable(replayer replayer.c)
+target_link_libraries(replayer PRIVATE ticketing)
+target_compile_options(replayer PRIVATE -Wall -Wextra)
+target_compile_definitions(replayer PRIVATE _GNU_SOURCE)
+
 # libFuzzer requires clang.
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
   add_executable(fuzz fuzz.c rig.c)

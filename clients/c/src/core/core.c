@@ -134,13 +134,13 @@ static void on_disconnected(struct tk_core *core, const char *reason, int64_t no
         struct tk_request *request = TK_CONTAINER(node, struct tk_request, node);
         next = node->next;
         if (tk_is_acquire(request) && !request->is_settled)
-            tk_time_out_if_overdue(core, request, now_ns);
+            tk_end_overrun(core, request, now_ns);
     }
     size_t count;
     struct tk_ticket **tickets = tk_tickets_in_order(core, &count);
     for (size_t i = 0; i < count; i++)
         if (tickets[i]->acquire && tk_is_acquire(tickets[i]->acquire))
-            tk_time_out_if_overdue(core, tickets[i]->acquire, now_ns);
+            tk_end_overrun(core, tickets[i]->acquire, now_ns);
     tk_tickets_free(tickets, count);
 }
 

@@ -306,7 +306,7 @@ void tk_abort_request(struct tk_core *core, struct tk_request *request, const ti
 /* Fails a request if the connection is ready but its protocol version lacks the request. May free it. */
 void tk_fail_if_unsupported(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, int64_t now_ns);
-bool tk_time_out_if_overdue(struct tk_core *core, struct tk_request *request, int64_t now_ns);
+void tk_end_overrun(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 ticketing_error tk_wait_timeout_error(const struct tk_request *request);
 void tk_on_auth_failure(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
 void tk_fail_pending(struct tk_core *core, const ticketing_error *error, int64_t now_ns);
@@ -343,6 +343,7 @@ bool tk_mark_lost_if_expired(struct tk_ticket *ticket, int64_t now_ns);
 void tk_mark_lost(struct tk_ticket *ticket, ticketing_lost_reason reason);
 void tk_update_expiry(struct tk_ticket *ticket, int64_t queued_ns, uint32_t lease_ms);
 void tk_fail_extends(struct tk_ticket *ticket, const ticketing_error *error);
+void tk_fail_deferred(struct tk_ticket *ticket, const ticketing_error *error);
 void tk_ticket_remove(struct tk_ticket *ticket, enum tk_ticket_state state);
 void tk_revalidate_tickets(struct tk_core *core, int64_t now_ns);
 void tk_on_dropped(struct tk_core *core, uint64_t token, ticketing_lost_reason reason);

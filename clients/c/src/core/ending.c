@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define OVERRUN_NS (TICKETING_CLIENT_WAIT_OVERRUN_MS * TK_NS_PER_MS)
+
 /*
  * Cancels a call after the caller has stopped waiting for it. If an acquire may have left a waiter or
  * a ticket on the server, queues a cleanup for it.
@@ -82,6 +84,26 @@ static ticketing_error with_cause(const struct tk_core *core, ticketing_error wh
     return error;
 }
 
+/*
+ * Times out an acquire request whose deadline has passed. While connected, the client waits
+ * slightly longer, so that the server can report the timeout first.
+ */
+static bool time_out_if_overdue(struct tk_core *core, struct tk_request *request, int64_t now_ns)
+{
+    int64_t overrun_ns = tk_is_ready(core) ? OVERRUN_NS : 0;
+    if (request->timeout_at_ns == TK_NEVER || request->wait_ms == TICKETING_WAIT_MS_TRY ||
+        now_ns < request->timeout_at_ns + overrun_ns)
+        return false;
+    tk_notify(core,
+              (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
+                                .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
+              request->keys);
+    ticketing_error error =
+        with_cause(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", tk_wait_timeout_error(request).text));
+    tk_abort_request(core, request, &error, now_ns);
+    return true;
+}
+
 void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, int64_t now_ns)
 {
     struct tk_alarm *alarm = &request->alarm;
@@ -102,9 +124,8 @@ void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, in
         ticketing_error error =
             with_cause(core, tk_error(TICKETING_CONNECTION, "no answer within %lld ms", timeout_ms));
         tk_abort_request(core, request, &error, now_ns);
-    } else if (!tk_time_out_if_overdue(core, request, now_ns)) {
-        tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST,
-                     request->timeout_at_ns + TICKETING_CLIENT_WAIT_OVERRUN_MS * TK_NS_PER_MS);
+    } else if (!time_out_if_overdue(core, request, now_ns)) {
+        tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, request->timeout_at_ns + OVERRUN_NS);
     }
 }
 
@@ -115,23 +136,13 @@ ticketing_error tk_wait_timeout_error(const struct tk_request *request)
 }
 
 /*
- * Times out an acquire request whose deadline has passed. While connected, the client waits
- * slightly longer, so that the server can report the timeout first.
+ * After a disconnect, ends a wait that only remains for the server to report the timeout. Any other
+ * overdue wait is left to its alarm, which allows for stalls.
  */
-bool tk_time_out_if_overdue(struct tk_core *core, struct tk_request *request, int64_t now_ns)
+void tk_end_overrun(struct tk_core *core, struct tk_request *request, int64_t now_ns)
 {
-    int64_t overrun_ns = tk_is_ready(core) ? TICKETING_CLIENT_WAIT_OVERRUN_MS * TK_NS_PER_MS : 0;
-    if (request->timeout_at_ns == TK_NEVER || request->wait_ms == TICKETING_WAIT_MS_TRY ||
-        now_ns < request->timeout_at_ns + overrun_ns)
-        return false;
-    tk_notify(core,
-              (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
-                                .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
-              request->keys);
-    ticketing_error error =
-        with_cause(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", tk_wait_timeout_error(request).text));
-    tk_abort_request(core, request, &error, now_ns);
-    return true;
+    if (request->alarm.due_ns - OVERRUN_NS == request->timeout_at_ns)
+        time_out_if_overdue(core, request, now_ns);
 }
 
 /*
@@ -140,24 +151,23 @@ bool tk_time_out_if_overdue(struct tk_core *core, struct tk_request *request, in
  */
 void tk_on_auth_failure(struct tk_core *core, const ticketing_error *error, int64_t now_ns)
 {
-    uint64_t last_id = core->last_id;
+    size_t count;
+    struct tk_ticket **tickets = tk_tickets_in_order(core, &count);
+    for (size_t i = 0; i < count; i++) {
+        tk_fail_deferred(tickets[i], error);
+        if (tickets[i]->acquire) /* It was granted, but not yet delivered. */
+            tk_abort_request(core, tickets[i]->acquire, error, now_ns);
+    }
+    tk_tickets_free(tickets, count);
     for (struct tk_list *node = core->pending.next, *next; node != &core->pending; node = next) {
         struct tk_request *request = TK_CONTAINER(node, struct tk_request, node);
         next = node->next;
-        if (request->entry.key > last_id)
-            break;
         if (request->op == TICKETING_OP_RELEASE)
             tk_calls_complete(core, &request->ticket->release_calls,
                               request->ticket->release_error ? request->ticket->release_error : error);
         else if (request->op != TICKETING_OP_CANCEL && !request->is_settled)
             tk_abort_request(core, request, error, now_ns);
     }
-    size_t count;
-    struct tk_ticket **tickets = tk_tickets_in_order(core, &count);
-    for (size_t i = 0; i < count; i++)
-        if (tickets[i]->acquire) /* It was granted, but not yet delivered. */
-            tk_abort_request(core, tickets[i]->acquire, error, now_ns);
-    tk_tickets_free(tickets, count);
 }
 
 /* A pending acquire request or held ticket that must be cleaned up when the client closes. */

@@ -15,7 +15,6 @@ static void issue_extend(struct tk_ticket *ticket, struct tk_request *request, i
 {
     ticket->extending = request;
     tk_list_remove(&request->node);
-    tk_set_reply_timeout(ticket->core, request);
     tk_issue(ticket->core, request, now_ns);
 }
 
@@ -26,6 +25,7 @@ static struct tk_request *new_extend(struct tk_ticket *ticket, uint32_t lease_ms
     request->keys = tk_keys_ref(ticket->keys);
     request->token = ticket->entry.key;
     request->lease_ms = lease_ms;
+    tk_set_reply_timeout(ticket->core, request);
     return request;
 }
 
@@ -72,8 +72,6 @@ static void send_next_deferred(struct tk_ticket *ticket, int64_t now_ns)
         ticketing_error error = check_held(ticket, now_ns);
         if (tk_list_is_empty(&ticket->deferred))
             break; /* The ticket was just lost, which failed all queued extends. */
-        if (error.status == TICKETING_OK && now_ns >= request->called_ns + core->settings->reply_timeout_ns)
-            error = tk_error(TICKETING_CONNECTION, "an earlier extend was not answered in time");
         if (error.status == TICKETING_OK) {
             issue_extend(ticket, request, now_ns);
         } else {

@@ -8,11 +8,8 @@ static void fail_deferred(struct tk_ticket *ticket)
      * Don't fail an extend request that is already in flight. It reaches the server before the
      * release and will get its own reply.
      */
-    struct tk_request *extending = ticket->extending;
     ticketing_error error = tk_error(TICKETING_NOT_HELD, "the ticket for %s was released", tk_quote(ticket->keys).text);
-    ticket->extending = NULL;
-    tk_fail_extends(ticket, &error);
-    ticket->extending = extending;
+    tk_fail_deferred(ticket, &error);
 }
 
 static void send_release(struct tk_ticket *ticket, int64_t now_ns)

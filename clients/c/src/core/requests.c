@@ -120,8 +120,11 @@ bool tk_has_pending_cleanup(struct tk_core *core, int64_t now_ns)
         if (request->ticket) /* It may have been extended by more than its lease. */
             until_ns = tk_later(until_ns, request->ticket->expires_ns);
         next = node->next;
-        if (now_ns >= until_ns)
-            tk_request_free(core, request);
+        if (now_ns < until_ns)
+            continue;
+        if (request->op == TICKETING_OP_RELEASE && !request->is_settled) /* A stall has postponed its timeout. */
+            tk_complete_release(request, &core->round_failure, now_ns);
+        tk_request_free(core, request);
     }
     return !tk_list_is_empty(&core->pending);
 }

@@ -287,6 +287,13 @@ void tk_fail_extends(struct tk_ticket *ticket, const ticketing_error *error)
         tk_settle(core, extending, NULL, error);
         tk_withdraw(core, extending);
     }
+    tk_fail_deferred(ticket, error);
+}
+
+/* Fails the extends that are queued behind the one in flight. */
+void tk_fail_deferred(struct tk_ticket *ticket, const ticketing_error *error)
+{
+    struct tk_core *core = ticket->core;
     while (!tk_list_is_empty(&ticket->deferred)) {
         struct tk_request *request = TK_CONTAINER(ticket->deferred.next, struct tk_request, node);
         tk_settle(core, request, NULL, error);
