@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from ticketing_conformance.results import NO_VERDICT
+from ticketing_conformance.server_suite.fixture_types import Connect, ConnectV3, StartServer
 from ticketing_conformance.server_suite.raw import RawClient, is_verdict
 from ticketing_conformance.server_suite.raw_v3 import RawV3Client
 from ticketing_conformance.server_suite.servers import (
@@ -23,10 +24,6 @@ from ticketing_conformance.server_suite.servers import (
     start_server,
 )
 from ticketing_conformance.time_scale import WHOLE_SCALE
-
-Connect = Callable[..., RawClient]
-ConnectV3 = Callable[..., RawV3Client]
-StartServer = Callable[..., StartedServer]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -212,7 +209,7 @@ def connect_v3(server: Server) -> Iterator[ConnectV3]:
 
 
 @pytest.fixture
-def brisk(shared_server: StartServer) -> StartedServer:
+def short_timeout_server(shared_server: StartServer) -> StartedServer:
     """A server with a keep-alive interval of 1 s and a reattach grace period of 2 s, scaled."""
     keepalive, grace = f"{WHOLE_SCALE}s", f"{2 * WHOLE_SCALE}s"
     return shared_server("--keepalive", keepalive, "--reattach-grace", grace)

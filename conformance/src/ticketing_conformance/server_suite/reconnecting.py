@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.raw import RawClient
 
 

@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from ticketing_conformance.server_suite.codes import FORBIDDEN, SHARED, TAKEN_OVER
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import (
     NEVER_A_TOKEN,
@@ -17,12 +17,17 @@ from ticketing_conformance.server_suite.raw import (
 )
 from ticketing_conformance.server_suite.reconnecting import again, cut
 from ticketing_conformance.server_suite.servers import StartedServer
+from ticketing_conformance.server_suite.team_secrets import (
+    ADMIN,
+    ODD,
+    ODD_PREFIX,
+    OTHER,
+    ROTATED,
+    RULES,
+    SECRETS,
+    TEAM,
+)
 
-ADMIN, TEAM, ROTATED, OTHER, ODD = (b"the-secret-of-number-%d" % n for n in range(5))
-NAMES = {"admin": ADMIN, "team": TEAM, "rotated": ROTATED, "other": OTHER, "odd": ODD}
-SECRETS = "".join(f"{name} {secret.decode()}\n" for name, secret in NAMES.items())
-ODD_PREFIX = "é" * 60
-RULES = f"admin *\nteam team/\nrotated team/*\nother other/\nodd {ODD_PREFIX}\n"
 MODES = pytest.mark.parametrize("durable", [False, True], ids=["memory", "durable"])
 
 

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from ticketing_conformance.server_suite.codes import LATE_MS, LEASE_MS_MAX, LEASE_TOO_LONG
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, acquire_bytes
 from ticketing_conformance.time_scale import WHOLE_SCALE

@@ -12,7 +12,7 @@ import pytest
 from ticketing_spec.codec import decode, encode
 
 from ticketing_conformance.server_suite.codes import LEASE_MS_MAX, LEASE_TOO_LONG, SLOW_READER
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import (
     HEADER_BYTES,

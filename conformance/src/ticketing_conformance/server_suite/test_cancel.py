@@ -6,7 +6,7 @@ server releases the ticket. The reply is the same in either case.
 
 from __future__ import annotations
 
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
 from ticketing_conformance.time_scale import WHOLE_SCALE

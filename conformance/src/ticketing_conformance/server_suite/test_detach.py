@@ -10,7 +10,7 @@ import time
 
 import pytest
 
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, RawClient
 from ticketing_conformance.server_suite.reconnecting import again, cut
@@ -186,10 +186,10 @@ def test_a_grant_that_was_never_read_is_answered_again(connect: Connect, key: by
 
 @requirement("REQ-DETACH-GONE")
 def test_a_detached_waiter_leaves_after_the_grace(
-    connect: Connect, brisk: StartedServer, key: bytes
+    connect: Connect, short_timeout_server: StartedServer, key: bytes
 ) -> None:
     """A waiter that stays disconnected for longer than `--reattach-grace` loses its place."""
-    holder, first, later = (connect(brisk) for _ in range(3))
+    holder, first, later = (connect(short_timeout_server) for _ in range(3))
     holder.hold(key, lease_ms=60_000)
     waiting = first.acquire(key, wait_ms=WAIT_FOREVER)
     first.settle()
@@ -198,7 +198,7 @@ def test_a_detached_waiter_leaves_after_the_grace(
     cut(first, "shutdown")
     pinging_for(2.6 * WHOLE_SCALE, holder, later)
     # The client has lost its place in the queue, so the other waiter is now ahead of it.
-    second = again(connect, first, at=brisk)
+    second = again(connect, first, at=short_timeout_server)
     second.acquire(key, wait_ms=WAIT_FOREVER, request_id=waiting)
     second.expect_quiet()
     holder.expect("cancelled", holder.cancel(key, 1))
@@ -210,17 +210,17 @@ def test_a_detached_waiter_leaves_after_the_grace(
 
 @requirement("REQ-DETACH-ATTACH", "REQ-DETACH-GONE")
 def test_a_waiter_that_comes_back_within_the_grace_has_no_grace_running(
-    connect: Connect, brisk: StartedServer, key: bytes
+    connect: Connect, short_timeout_server: StartedServer, key: bytes
 ) -> None:
     """A waiter that is resent in time keeps its place after `--reattach-grace` has passed."""
-    holder, first, later = (connect(brisk) for _ in range(3))
+    holder, first, later = (connect(short_timeout_server) for _ in range(3))
     holder.hold(key)
     waiting = first.acquire(key, wait_ms=WAIT_FOREVER)
     first.settle()
     later_id = later.acquire(key, wait_ms=WAIT_FOREVER)
     later.settle()
     cut(first, "shutdown")
-    second = again(connect, first, at=brisk)
+    second = again(connect, first, at=short_timeout_server)
     second.acquire(key, wait_ms=WAIT_FOREVER, request_id=waiting)
     pinging_for(2.6 * WHOLE_SCALE, holder, second, later)
     holder.expect("cancelled", holder.cancel(key, 1))

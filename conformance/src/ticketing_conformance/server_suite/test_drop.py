@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from ticketing_conformance.server_suite.codes import LEASE_OVER, RELEASED_BY_OTHER_CLIENT
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
 from ticketing_conformance.time_scale import WHOLE_SCALE

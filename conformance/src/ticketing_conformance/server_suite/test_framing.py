@@ -12,7 +12,7 @@ from ticketing_spec import vectors
 from ticketing_spec.codec import decode, encode
 
 from ticketing_conformance.server_suite.codes import BAD_FRAME, LEASE_MS_MAX, LEASE_TOO_LONG
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import SPEC, RawClient, acquire_bytes
 from ticketing_conformance.server_suite.vector_groups import groups

@@ -18,7 +18,7 @@ from ticketing_conformance.server_suite.codes import (
     HANDSHAKE_TIMEOUT,
     LATE_MS,
 )
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import (
     LABEL,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from ticketing_spec.codec import decode_holders, encode
 
 from ticketing_conformance.server_suite.codes import SHARED
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import SPEC, WAIT_FOREVER, acquire_bytes
 from ticketing_conformance.server_suite.reconnecting import again, cut

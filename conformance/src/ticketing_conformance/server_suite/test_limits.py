@@ -7,7 +7,7 @@ import select
 import pytest
 
 from ticketing_conformance.server_suite.codes import TOO_MANY_CONNECTIONS
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
 from ticketing_conformance.server_suite.servers import StartedServer

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from ticketing_conformance.server_suite.codes import RELEASED_BY_OTHER_CLIENT
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import NEVER_A_TOKEN, WAIT_FOREVER
 

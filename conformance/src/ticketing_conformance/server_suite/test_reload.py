@@ -6,7 +6,7 @@ import signal
 import time
 
 from ticketing_conformance.polling import eventually
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.servers import StartedServer
 

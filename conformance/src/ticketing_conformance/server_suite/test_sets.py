@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 
 from ticketing_conformance.server_suite.codes import LATE_MS
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, RawClient
 

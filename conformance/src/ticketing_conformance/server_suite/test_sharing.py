@@ -12,7 +12,7 @@ from ticketing_conformance.server_suite.codes import (
     RELEASED_BY_OTHER_CLIENT,
     SHARED,
 )
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, RawClient, acquire_bytes
 from ticketing_conformance.server_suite.reconnecting import again, cut

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from ticketing_conformance.server_suite.codes import IDLE_TIMEOUT, LATE_MS
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, acquire_bytes
 from ticketing_conformance.server_suite.servers import StartedServer
@@ -16,8 +16,10 @@ from ticketing_conformance.time_scale import WHOLE_SCALE
 
 @requirement("REQ-SILENCE-CLOSE", "REQ-TIME-NEVEREARLY")
 @pytest.mark.slow
-def test_a_silent_connection_is_closed(connect: Connect, brisk: StartedServer) -> None:
-    client = connect(brisk, hello=False)
+def test_a_silent_connection_is_closed(
+    connect: Connect, short_timeout_server: StartedServer
+) -> None:
+    client = connect(short_timeout_server, hello=False)
     started = time.monotonic()
     assert client.hello()["keepalive_s"] == WHOLE_SCALE
     client.expect_refusal(IDLE_TIMEOUT)
@@ -38,8 +40,8 @@ def test_the_default_keep_alive_closes_after_fifteen_seconds(connect: Connect) -
 
 @requirement("REQ-SILENCE-PING")
 @pytest.mark.slow
-def test_pings_keep_a_connection(connect: Connect, brisk: StartedServer) -> None:
-    client = connect(brisk)
+def test_pings_keep_a_connection(connect: Connect, short_timeout_server: StartedServer) -> None:
+    client = connect(short_timeout_server)
     for _ in range(4):
         time.sleep(WHOLE_SCALE)
         client.ping()
@@ -48,9 +50,11 @@ def test_pings_keep_a_connection(connect: Connect, brisk: StartedServer) -> None
 
 @requirement("REQ-SILENCE-CLOSE")
 @pytest.mark.slow
-def test_half_a_frame_is_not_silence(connect: Connect, brisk: StartedServer, key: bytes) -> None:
+def test_half_a_frame_is_not_silence(
+    connect: Connect, short_timeout_server: StartedServer, key: bytes
+) -> None:
     """Bytes of an incomplete frame also reset the idle timeout."""
-    client = connect(brisk)
+    client = connect(short_timeout_server)
     for byte in acquire_bytes(1, key)[:5]:
         client.send_bytes(bytes([byte]))
         time.sleep(0.8 * WHOLE_SCALE)
@@ -61,13 +65,13 @@ def test_half_a_frame_is_not_silence(connect: Connect, brisk: StartedServer, key
 @requirement("REQ-SILENCE-CLOSE", "REQ-ORDER-LAST")
 @pytest.mark.slow
 def test_a_silent_connection_that_only_receives_is_closed(
-    connect: Connect, brisk: StartedServer, key: bytes
+    connect: Connect, short_timeout_server: StartedServer, key: bytes
 ) -> None:
     """Only data received from the client resets the server's idle timeout.
 
     A client that has no requests to send must therefore send pings.
     """
-    client = connect(brisk)
+    client = connect(short_timeout_server)
     started = time.monotonic()
     for number in range(1, 12):
         lease_ms = 400 * WHOLE_SCALE * number
@@ -83,10 +87,10 @@ def test_a_silent_connection_that_only_receives_is_closed(
 @requirement("REQ-SILENCE-CLOSE", "REQ-DETACH-PASSED")
 @pytest.mark.slow
 def test_a_waiter_that_fell_silent_is_detached(
-    connect: Connect, brisk: StartedServer, key: bytes
+    connect: Connect, short_timeout_server: StartedServer, key: bytes
 ) -> None:
     """The server skips a waiter whose connection hit the idle timeout."""
-    holder, silent, later = connect(brisk), connect(brisk), connect(brisk)
+    holder, silent, later = (connect(short_timeout_server) for _ in range(3))
     token = holder.hold(key)
     silent.acquire(key, wait_ms=WAIT_FOREVER)
     silent.settle()

@@ -6,7 +6,7 @@ The connection with the higher connection number replaces the other.
 from __future__ import annotations
 
 from ticketing_conformance.server_suite.codes import AUTH_FAILED, TAKEN_OVER
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, acquire_bytes
 

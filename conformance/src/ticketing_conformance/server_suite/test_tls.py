@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from ticketing_conformance.peers.certificates import certificates
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import RECEIVE_S, WAIT_FOREVER, Target
 from ticketing_conformance.server_suite.servers import StartedServer

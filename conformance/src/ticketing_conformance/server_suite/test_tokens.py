@@ -11,7 +11,7 @@ import time
 import pytest
 
 from ticketing_conformance.server_suite.codes import LATE_MS
-from ticketing_conformance.server_suite.conftest import Connect, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
 

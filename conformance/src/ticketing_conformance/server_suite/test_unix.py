@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ticketing_conformance.server_suite.codes import AUTH_FAILED
-from ticketing_conformance.server_suite.conftest import Connect
+from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, Target
 from ticketing_conformance.server_suite.servers import Server

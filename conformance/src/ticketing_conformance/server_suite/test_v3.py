@@ -10,7 +10,7 @@ import time
 import pytest
 
 from ticketing_conformance.server_suite.codes import LATE_MS, RELEASED_BY_OTHER_CLIENT
-from ticketing_conformance.server_suite.conftest import Connect, ConnectV3, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, ConnectV3, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER, RawClient
 from ticketing_conformance.server_suite.raw_v3 import (

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from ticketing_conformance.server_suite.codes import SHARED
-from ticketing_conformance.server_suite.conftest import Connect, ConnectV3, StartServer
+from ticketing_conformance.server_suite.fixture_types import Connect, ConnectV3, StartServer
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER
 from ticketing_conformance.server_suite.raw_v3 import REJECTED
-from ticketing_conformance.server_suite.test_access import ADMIN, RULES, SECRETS, TEAM
+from ticketing_conformance.server_suite.team_secrets import ADMIN, RULES, SECRETS, TEAM
 
 
 @requirement("REQ-SHARE-WRITER")

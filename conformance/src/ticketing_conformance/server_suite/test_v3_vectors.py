@@ -10,7 +10,7 @@ import pytest
 from ticketing_spec import vectors
 from ticketing_spec.codec import decode
 
-from ticketing_conformance.server_suite.conftest import ConnectV3
+from ticketing_conformance.server_suite.fixture_types import ConnectV3
 from ticketing_conformance.server_suite.raw_v3 import (
     BAD_KEY,
     BAD_KEY_SET,
