@@ -7,8 +7,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from fake_lock_server import GRANTED, RELEASED, Answer, FakeLockServer, honest
 from generator import report, run
-from scripted_server import GRANTED, RELEASED, Answer, ScriptedServer, honest
 
 CONNECTION, USAGE, WRONG_REPLY = 1, 2, 3
 ACQUIRE, RELEASE = ord("A"), ord("R")
@@ -21,7 +21,7 @@ def short_run(loadgen: Path, port: int, *arguments: str | int) -> subprocess.Com
 
 
 def test_counts_are_exact_with_an_honest_server(loadgen: Path) -> None:
-    with ScriptedServer(honest, secret=b"a shared secret") as server:
+    with FakeLockServer(honest, secret=b"a shared secret") as server:
         secret = ("--secret", "a shared secret")
         figures = report(short_run(loadgen, server.port, "--json", *secret))
     assert figures["requests"] == 200
@@ -35,14 +35,14 @@ def test_counts_are_exact_with_an_honest_server(loadgen: Path) -> None:
 
 
 def test_text_report_names_what_was_verified(loadgen: Path) -> None:
-    with ScriptedServer(honest) as server:
+    with FakeLockServer(honest) as server:
         done = short_run(loadgen, server.port)
     assert done.returncode == 0, done.stderr
     assert "100 acquires = 100 granted, 100 releases = 100 released" in done.stdout
 
 
 def test_held_tickets_are_taken_and_given_back(loadgen: Path) -> None:
-    with ScriptedServer(honest) as server:
+    with FakeLockServer(honest) as server:
         hold = ("--job", "hold", "--hold", 150, "--json")
         figures = report(
             run(loadgen, "--port", server.port, "--connections", 2, "--in-flight", 4, *hold)
@@ -127,7 +127,7 @@ def ping_never_sent(op: int, request_id: int, token: int) -> bytes:
     ids=lambda value: getattr(value, "__name__", ""),
 )
 def test_a_lying_server_is_detected(loadgen: Path, answer: Answer, said: str) -> None:
-    with ScriptedServer(answer) as server:
+    with FakeLockServer(answer) as server:
         done = short_run(loadgen, server.port)
     assert done.returncode == WRONG_REPLY, done.stdout
     assert "wrong reply" in done.stderr
@@ -149,7 +149,7 @@ def test_a_key_granted_twice_is_detected(loadgen: Path) -> None:
             return b""
         return b"".join([*first, reply])
 
-    with ScriptedServer(granted_in_twos) as server:
+    with FakeLockServer(granted_in_twos) as server:
         contended = ("--job", "contended", "--keys", 1, "--connections", 1, "--in-flight", 2)
         done = run(loadgen, "--port", server.port, *contended)
     assert done.returncode == WRONG_REPLY, done.stdout
@@ -157,20 +157,20 @@ def test_a_key_granted_twice_is_detected(loadgen: Path) -> None:
 
 
 def test_a_wrong_proof_is_detected(loadgen: Path) -> None:
-    with ScriptedServer(honest, wrong_proof=True) as server:
+    with FakeLockServer(honest, wrong_proof=True) as server:
         done = short_run(loadgen, server.port)
     assert done.returncode == WRONG_REPLY
     assert "does not know the secret" in done.stderr
 
 
 def test_a_wrong_secret_is_a_refused_connection(loadgen: Path) -> None:
-    with ScriptedServer(honest, secret=b"one") as server:
+    with FakeLockServer(honest, secret=b"one") as server:
         done = short_run(loadgen, server.port, "--secret", "another")
     assert done.returncode == CONNECTION
     assert "refused the handshake with code 3: wrong mac" in done.stderr
 
 
-def at(server: ScriptedServer) -> str:
+def address_of(server: FakeLockServer) -> str:
     return f"127.0.0.1:{server.port}"
 
 
@@ -180,21 +180,21 @@ def test_the_leader_of_a_cluster_is_followed(loadgen: Path) -> None:
     The first node is down, and the second redirects to the third. The third node initially reports
     that there is no leader, and then becomes the leader itself.
     """
-    with ScriptedServer(honest) as down:
+    with FakeLockServer(honest) as down:
         pass
     welcomes = [(3, ""), (3, ""), (1, "")]
-    with ScriptedServer(honest, secret=b"one", welcomes=welcomes) as leader:
-        named = [(2, at(leader))]
-        with ScriptedServer(not_held, secret=b"one", welcomes=named) as follower:
-            nodes = ",".join(map(at, (down, follower, leader)))
+    with FakeLockServer(honest, secret=b"one", welcomes=welcomes) as leader:
+        named = [(2, address_of(leader))]
+        with FakeLockServer(not_held, secret=b"one", welcomes=named) as follower:
+            nodes = ",".join(map(address_of, (down, follower, leader)))
             load = ("--connections", 3, "--in-flight", 5, "--requests", 200, "--json")
             figures = report(run(loadgen, "--cluster", nodes, "--secret", "one", *load))
     assert figures["verified"]["released"] == 100
-    assert figures["leader"] == at(leader)
+    assert figures["leader"] == address_of(leader)
 
 
 def test_a_lone_follower_is_refused(loadgen: Path) -> None:
-    with ScriptedServer(honest, welcomes=[(2, "elsewhere:1")]) as follower:
+    with FakeLockServer(honest, welcomes=[(2, "elsewhere:1")]) as follower:
         done = short_run(loadgen, follower.port)
     assert done.returncode == CONNECTION
     assert "follower of 'elsewhere:1'; list all nodes with --cluster" in done.stderr
@@ -206,8 +206,8 @@ def test_a_leader_that_stops_leading_ends_the_run(loadgen: Path) -> None:
             return honest(op, request_id, token)
         return struct.pack(">BH", ord("L"), 6) + b"node:2"
 
-    with ScriptedServer(stops, welcomes=[(1, "")]) as leader:
-        done = run(loadgen, "--cluster", at(leader), "--connections", 1, "--requests", 200)
+    with FakeLockServer(stops, welcomes=[(1, "")]) as leader:
+        done = run(loadgen, "--cluster", address_of(leader), "--connections", 1, "--requests", 200)
     assert done.returncode == CONNECTION
     assert "the server stepped down; it reports 'node:2' as leader" in done.stderr
 

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shlex
 import shutil
 import subprocess
@@ -14,8 +13,10 @@ from ticketing_conformance.adapters.languages import CLONE_DIR, HARNESS_DIR, loa
 from ticketing_conformance.options import parse_arguments
 from ticketing_conformance.time_scale import TIME_SCALE
 
+from tools.testing.code_blocks import code_blocks
+
 RECIPE = (HARNESS_DIR / "README.md").read_text("utf-8").partition("## Test your own client")[2]
-ENTRY, COMMAND = re.findall(r"```\w+\n(.*?)\n```", RECIPE, re.DOTALL)[:2]
+ENTRY, COMMAND = (code.rstrip() for code in code_blocks(RECIPE)[:2])
 HARNESS = f"{shlex.quote(sys.executable)} -m ticketing_conformance"
 
 

@@ -12,6 +12,7 @@ from tools.builds.environments import ROOT
 from tools.machines import programs
 from tools.machines.machine import Machine, eventually
 from tools.machines.network import ClientHost
+from tools.testing.code_blocks import code_blocks
 
 SETTINGS = "/etc/ticketing/environment"
 READY = "curl --silent --fail --max-time 30 http://127.0.0.1:5228/readyz"
@@ -31,7 +32,7 @@ def text_of(section: str, clone: Path = ROOT) -> str:
 
 def blocks(section: str, clone: Path = ROOT) -> list[str]:
     """Return the commands of a section."""
-    return re.findall(r"(?ms)^```sh\n(.*?)^```$", text_of(section, clone))
+    return code_blocks(text_of(section, clone), "sh")
 
 
 def steps_in(name: str) -> list[str]:

@@ -24,6 +24,7 @@ from ticketing_conformance.time_scale import TIME_SCALE
 
 from tools.builds import released
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 
 WAIT_S = 90 * TIME_SCALE
 NAMES = "abcde"
@@ -60,7 +61,7 @@ class Setup:
 def _setup_blocks() -> list[str]:
     """Return the commands that make the secrets, install them, and start the service."""
     page = (ROOT / "docs/cluster.md").read_text()
-    secrets, service, _ = re.findall(r"^```sh\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    secrets, service, _ = code_blocks(page, "sh")
     install, _, start = service.strip().rpartition("\n")
     return [secrets, install, start]
 

@@ -18,6 +18,7 @@ import pytest
 from hosts import REFERENCE, TICKETINGD, Host, Setup
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 
 PAGES = (
     *(ROOT / "docs" / name for name in ("server.md", "cluster.md", "ports.md", "logs.md")),
@@ -32,7 +33,6 @@ NEED_SYSTEMD = {
 """The sections that `deploy/machines` follows instead, because they need real systemd."""
 FIND_DATA_DIR = "backup.md#find-the-data-directory"
 """The step that a reader takes before any block that needs its variable."""
-_BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 
 
 def on(*setups: Setup) -> pytest.MarkDecorator:
@@ -70,7 +70,7 @@ class Reader:
         self._used: set[str] = set()
 
     def blocks(self, section: str) -> list[str]:
-        return _BLOCK.findall(self.sections[section])
+        return code_blocks(self.sections[section])
 
     def use(self, block: str) -> str:
         """Return a block that the test is about to use in another way than `run`."""

@@ -1,7 +1,6 @@
 """Tests that the examples which run a command never leave it running without the key."""
 
 import os
-import re
 import select
 import shutil
 import signal
@@ -16,6 +15,8 @@ from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
+
+from tools.testing.code_blocks import code_blocks
 
 DOCS = Path(__file__).parents[1]
 SECRET = "known-to-the-clients-of-a-test"
@@ -63,7 +64,7 @@ def start(server, tmp_path):
 @pytest.fixture
 def locked(start):
     text = (DOCS / "write-a-client.md").read_text("utf-8")
-    (program,) = re.findall(r"```perl\n(.*?)```", text, re.DOTALL)
+    (program,) = code_blocks(text, "perl")
     return lambda script, before="": start("perl", "-e", before + program, KEY, "sh", "-c", script)
 
 
@@ -127,7 +128,7 @@ def test_a_grant_that_ended_unread_starts_nothing(locked, client, server):
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 def test_a_terminated_script_keeps_the_key_until_its_step_ends(start, client, tmp_path, shell):
     text = (DOCS / "shell.md").read_text("utf-8")
-    (script,) = re.findall(r"```sh\n(ticket=.*?)```", text, re.DOTALL)
+    (script,) = (code for code in code_blocks(text, "sh") if code.startswith("ticket="))
     step = tmp_path / "first_step.sh"
     step.write_text(f"#!/bin/sh\nkill $PPID\nticketing run --wait 2s {KEY} -- true\necho $?\n")
     step.chmod(0o755)

@@ -15,6 +15,7 @@ import yaml
 
 from tools.release.recipes import IMAGES
 from tools.release.source import FROM_REGISTRY, REPOSITORY, with_registry_install
+from tools.testing.code_blocks import code_blocks
 
 ROOT = Path(__file__).resolve().parents[2]
 FROM_A_REGISTRY = re.compile(
@@ -85,7 +86,7 @@ def test_compose_pulls_no_image() -> None:
 @pytest.mark.parametrize("name", FROM_REGISTRY)
 def test_a_packaged_page_installs_from_its_registry(name: str) -> None:
     page = with_registry_install((ROOT / name).read_text("utf-8"), name)
-    install = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)[0]
+    install = code_blocks(page, "sh")[0]
     assert FROM_A_REGISTRY.search(install)
     assert "clone" not in page.partition(install)[0] + install
 

@@ -23,6 +23,8 @@ from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
 
+from tools.testing.code_blocks import code_blocks, named_block
+
 DOCS = Path(__file__).parents[1]
 SECRET = "known-to-the-clients-of-a-test"
 LONG = 60 * TIME_SCALE
@@ -44,8 +46,7 @@ def environment(server: ServerThread) -> dict[str, str]:
 def recipe(name: str) -> str:
     """Return the source code of the named example in `recipes.md`."""
     text = (DOCS / "recipes.md").read_text("utf-8")
-    (program,) = re.findall(rf"<!-- test: {name} -->\n```\w+\n(.*?)```", text, re.DOTALL)
-    return str(program)
+    return named_block(text, name)
 
 
 def start(program: str, server: ServerThread, folder: Path, *words: str) -> subprocess.Popen[str]:
@@ -317,7 +318,7 @@ def test_the_client_written_in_an_afternoon(server: ServerThread, tmp_path: Path
     if shutil.which("perl") is None:
         pytest.skip("perl is missing")
     text = (DOCS / "write-a-client.md").read_text("utf-8")
-    (program,) = re.findall(r"```perl\n(.*?)```", text, re.DOTALL)
+    (program,) = code_blocks(text, "perl")
     code = [line for line in program.splitlines() if line.strip() and not line.startswith("#")]
     assert len(code) < 80
     (tmp_path / "locked.pl").write_text(program)

@@ -23,6 +23,7 @@ from ticketing_server.testing import ServerProcess
 from tools.builds.environments import ROOT
 from tools.builds.versions import lacks
 from tools.site.markdown import read, repository_files
+from tools.testing.code_blocks import code_blocks
 from tools.trials import quickstart
 
 BIN = Path(sys.executable).parent
@@ -30,7 +31,7 @@ PAGES = repository_files("*.md", ":!spec")
 
 
 def blocks(page: str, language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", read(page), re.DOTALL | re.MULTILINE)
+    return code_blocks(read(page), language)
 
 
 def shell(script: str, folder: Path, **variables: str) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -10,6 +9,7 @@ from databases import Fenced, Result, Session
 from interleaving import BEGIN, COMMIT, Fact, Holder, Step
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import parse_blocks
 
 BALANCES = {1: 100, 2: 100}
 """The accounts at the start. There is no account 3."""
@@ -25,11 +25,11 @@ _OWN_STATEMENTS = {
 def page_recipe() -> dict[str, str]:
     """Return each statement and script of the page, by the name in the comment above it."""
     text = (ROOT / "docs/fencing.md").read_text("utf-8")
-    blocks = re.findall(r"^<!-- test: ([^\n]*) -->\n```(\w+)\n(.*?)^```$", text, re.S | re.M)
-    assert len(blocks) == text.count("```") // 2, "a code block has no name"
     recipe = dict(_OWN_STATEMENTS)
-    for names, language, code in blocks:
-        parts = code.split(";")[:-1] if language == "sql" else [code]
+    for block in parse_blocks(text):
+        names = block.label("test")
+        assert names, f"this code block has no name:\n{block.code}"
+        parts = block.code.split(";")[:-1] if block.language == "sql" else [block.code]
         recipe.update(zip(names.split(", "), map(str.strip, parts), strict=True))
     return recipe
 

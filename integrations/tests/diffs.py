@@ -2,9 +2,11 @@
 
 import re
 
+from tools.testing.code_blocks import code_blocks
+
 
 def apply_diff(page: str, program: str) -> str:
-    (diff,) = re.findall(r"```diff\n(.*?)```", page, re.DOTALL)
+    (diff,) = code_blocks(page, "diff")
     for old, new in re.findall(r"^-(.*\n)((?:\+.*\n)+)", diff, re.MULTILINE):
         assert old in program
         program = program.replace(old, re.sub(r"(?m)^\+", "", new))

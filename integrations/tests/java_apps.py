@@ -9,6 +9,7 @@ from pathlib import Path
 from builds import Builds, shell
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks, parse_blocks
 
 JAVA = ROOT / "clients/java"
 # An application starts sooner with these, which matters if several share a core.
@@ -40,11 +41,11 @@ def changed(text: str, changes: Mapping[str, str]) -> str:
 
 def save_files(section: str, folder: Path) -> None:
     """Write the files that a section tells its reader to save."""
-    for name, text in re.findall(
-        r"ave this as\s`(\S+)`:\n\n```\w+\n(.*?)^```$", section, re.S | re.M
-    ):
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, "utf-8")
+    for block in parse_blocks(section):
+        if named := re.search(r"[Ss]ave this as\s`(\S+)`:\n\n\Z", block.text_above):
+            file = folder / named[1]
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(block.code, "utf-8")
 
 
 def build(
@@ -53,7 +54,7 @@ def build(
     """Follow a page's first section, and return its last command, which starts the application."""
     section = changed(section_of(adapter, "First"), changes or {})
     save_files(section, folder)
-    install, use = re.findall(r"^```sh\n(.*?)^```$", section, re.S | re.M)
+    install, use = code_blocks(section, "sh")
     # Pages with the same commands share one installation.
     name = f"java-{zlib.crc32(install.encode())}"
     builds.once(name, lambda _: maven(builds, install, builds.clone()))

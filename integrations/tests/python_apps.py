@@ -17,6 +17,7 @@ from pair import PATIENCE_S
 from ticketing_conformance.polling import eventually
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 # A browser sends Django's token against cross-site requests in both headers.
@@ -46,7 +47,7 @@ def page_text(page: str) -> str:
 
 def blocks(page: str, language: str = "python") -> list[str]:
     """Return the blocks of code on a page in docs/frameworks."""
-    return re.findall(rf"^```{language}\n(.*?)^```$", page_text(page), re.DOTALL | re.MULTILINE)
+    return code_blocks(page_text(page), language)
 
 
 def edited(code: str, *changes: tuple[str, str]) -> str:

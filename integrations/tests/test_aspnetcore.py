@@ -16,12 +16,13 @@ from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.testing import ServerProcess
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 from tools.trials.quickstart import fresh_clone
 
 CLIENT = ROOT / "clients/csharp"
 NAME = "Ticketing.AspNetCore.Example"
 PAGE = (CLIENT / "aspnetcore/README.md").read_text()
-PROGRAM, REPORT, _EF_CORE, FAKE = re.findall(r"```csharp\n(.*?)```", PAGE, re.DOTALL)
+PROGRAM, REPORT, _EF_CORE, FAKE = code_blocks(PAGE, "csharp")
 # ConfigureTestServices needs a package from NuGet. It too runs after the program's registrations.
 TEST_HOST = f"""\
 var services = builder.Services;
@@ -47,7 +48,7 @@ def variables() -> Mapping[str, str]:
 
 def build(folder: Path) -> None:
     """Follow the page, but let the work last for as long as the file `gate` exists."""
-    shell("csharp", PAGE.partition("```sh\n")[2].partition("```")[0], fresh_clone(folder))
+    shell("csharp", code_blocks(PAGE, "sh")[0], fresh_clone(folder))
     project = folder / "reports"
     (project / "Program.cs").write_text(PROGRAM.replace("var app =", f"{TEST_HOST}var app ="))
     gated = REPORT.replace("await", f"{GATE} await").replace("FromSeconds(10)", "FromSeconds(0.1)")

@@ -25,6 +25,7 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import named_block
 
 pytestmark = pytest.mark.xdist_group("migrating")
 Process = subprocess.Popen[str]
@@ -38,11 +39,11 @@ TOKEN = 1885625444907089921
 def block(page: str, name: str, *edits: Edit) -> str:
     """Return a named code block, with each edit's first text replaced by its second."""
     text = (ROOT / "docs" / page).read_text("utf-8")
-    (code,) = re.findall(rf"<!-- test: {name} -->\n```\w+\n(.*?)```", text, re.DOTALL)
+    code = named_block(text, name)
     for old, new in edits:
         assert code.count(old) == 1, old
         code = code.replace(old, new)
-    return str(code)
+    return code
 
 
 class Service:

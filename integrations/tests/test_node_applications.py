@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from builds import Builds
+from node_apps import allow_overlaps, follow, install_client, read_scaled
 from pair import PATIENCE_S, Instance, toolchain
-from test_ticks_node import allow_overlaps, follow, install_client, read_scaled
 from ticketing_server.testing import ServerProcess
 
 # NestJS starts global modules in the order in which it finds them, so the scheduler comes second.

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from builds import Builds, shell
+from node_apps import install_client
 from pair import PATIENCE_S, toolchain
-from test_ticks_node import install_client
 from ticketing_server.testing import ServerProcess
 
 pytestmark = pytest.mark.xdist_group("node-tools")

@@ -19,12 +19,11 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, free_ports
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 
 APPLICATION = ROOT / "integrations/sidekiq"
 PAGE = (ROOT / "docs/frameworks/sidekiq.md").read_text()
-GEMS, INITIALIZER, JOB, MODEL, DEBIT_JOB, TEST_HELPER = re.findall(
-    r"```ruby\n(.*?)```", PAGE, re.DOTALL
-)
+GEMS, INITIALIZER, JOB, MODEL, DEBIT_JOB, TEST_HELPER = code_blocks(PAGE, "ruby")
 SIDEKIQ = ["bundle", "exec", "sidekiq", "--concurrency", "3"]
 DEFAULT_LEASE_S = 30
 Process = subprocess.Popen[bytes]

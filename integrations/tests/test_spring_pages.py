@@ -20,6 +20,8 @@ from pair import PATIENCE_S, Instance, toolchain
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess
 
+from tools.testing.code_blocks import code_blocks
+
 pytestmark = pytest.mark.xdist_group("spring-pages")
 
 KEY = "billing/accounts/7"
@@ -67,7 +69,7 @@ import java.util.concurrent.TimeUnit;
 
 def code_in(adapter, heading):
     """Return the last code block of a section."""
-    return re.findall(r"^```\w+\n(.*?)^```$", section_of(adapter, heading), re.S | re.M)[-1]
+    return code_blocks(section_of(adapter, heading))[-1]
 
 
 def services():

@@ -1,6 +1,5 @@
 """Follows the gocron page in a fresh clone, and runs its program through the ticks scenario."""
 
-import re
 import signal
 import time
 from pathlib import Path
@@ -15,6 +14,7 @@ from ticketing_server.testing import ServerProcess
 from ticks import Schedule, check_ticks
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 
 PAGE = ROOT / "clients/go/gocronlock/README.md"
 RECORDED_JOB = Path(__file__).with_name("recorded_invoices.go").read_text()
@@ -23,7 +23,7 @@ SCHEDULE = Schedule(period_s=10, hold_s=5, lease_s=30)
 
 
 def blocks(language: str) -> list[str]:
-    return re.findall(rf"```{language}\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    return code_blocks(PAGE.read_text(), language)
 
 
 def build(builds: Builds, folder: Path, kind: str, job: str) -> Path:

@@ -8,11 +8,13 @@ import pytest
 from ticketing_spec.__main__ import main
 from ticketing_spec.model import SPEC_DIR
 
+from tools.testing.code_blocks import code_blocks
+
 README = (SPEC_DIR / "README.md").read_text()
 
 
 def test_the_example_runs() -> None:
-    (example,) = re.findall(r"```python\n(.*?)```", README, re.DOTALL)
+    (example,) = code_blocks(README, "python")
     scope: dict[str, object] = {}
     exec(example, scope)
     assert scope["wire"][:1] == b"R"

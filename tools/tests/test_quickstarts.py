@@ -17,6 +17,7 @@ from ticketing_conformance.adapters.languages import ROOT_DIR, load_languages
 from ticketing_server.testing import ServerProcess
 
 from tools.site.markdown import section
+from tools.testing.code_blocks import code_blocks
 from tools.trials.quickstart import (
     BadPage,
     CommandFailed,
@@ -30,7 +31,6 @@ from tools.trials.quickstart import (
 
 LANGUAGES = load_languages()
 PROJECTS = tomllib.loads(Path(__file__).with_name("readme_projects.toml").read_text("utf-8"))
-CODE = re.compile(r"```\S+\n(.*?)```", re.DOTALL)
 NOBODY = "127.0.0.1:1"
 A_SENTENCE = rf"(?m)^[^{{}}]*{NOBODY}[^{{}}]*$"
 """Matches a readable error message that mentions the unreachable server's address.
@@ -102,8 +102,8 @@ def semaphore_program(page: str) -> str:
     lands on the line with "orders/42". Any import in the section's text goes on top.
     """
     semaphores = section(page, "Semaphores")
-    program = CODE.findall(section(page, "First lock"))[0].splitlines(keepends=True)
-    (block,) = CODE.findall(semaphores)
+    program = code_blocks(section(page, "First lock"))[0].splitlines(keepends=True)
+    (block,) = code_blocks(semaphores)
     changed = block.splitlines()
     start = line_with('"orders/42"', program) - line_with('"printers"', changed)
     indentation = program[start].removesuffix(program[start].lstrip())
@@ -202,7 +202,7 @@ def check_a_secret_without_a_locale(
 
 def check_an_outage(name: str, page: str, folder: Path, environment: dict[str, str]) -> None:
     """Run the page's code for a free key, for a held key, and without a server."""
-    (snippet,) = CODE.findall(section(page, "Errors"))
+    (snippet,) = code_blocks(section(page, "Errors"))
     file = folder / PROJECTS[name]["file"]
     before = file.read_text()
     file.write_text(PROJECTS[name]["program"].replace("SNIPPET", snippet))
@@ -245,7 +245,7 @@ def check_the_build_of_a_team(
 
 def commands_of_the_main_page() -> list[str]:
     page = (ROOT_DIR / "README.md").read_text("utf-8")
-    return re.findall(r"```sh\n(.*?)```", section(page, "Try it"), re.DOTALL)
+    return code_blocks(section(page, "Try it"), "sh")
 
 
 def test_the_main_page_serves_and_tests(clone: Path, home: Path) -> None:

@@ -27,6 +27,7 @@ from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import free_ports
 
 from tools.release.source import snapshot_to
+from tools.testing.code_blocks import parse_blocks
 
 SERVERS = ("ticketing-server", "nox -s serve")
 """Commands that start a server.
@@ -36,7 +37,6 @@ blocks that follow.
 """
 SECONDS = 900.0
 SERVER_SECONDS = 60.0
-_BLOCK = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _SAVED = re.compile(r"\b[Ss]ave [^`\n]*`([\w./-]+)`")
 
@@ -78,10 +78,9 @@ def fresh_clone(parent: Path, name: str = "my-clone") -> Path:
 
 def read_quickstart(page: str) -> Quickstart:
     """Extract a page's quickstart. Raises BadPage if the page has none."""
-    scripts, program, end = [""], "", 0
-    for block in _BLOCK.finditer(page):
-        kind, text = block.groups()
-        above, end = page[end : block.start()], block.end()
+    scripts, program = [""], ""
+    for block in parse_blocks(page):
+        kind, text = block.language, block.code
         if kind == "text":
             if not program:
                 break
@@ -91,7 +90,7 @@ def read_quickstart(page: str) -> Quickstart:
             scripts[-1] += text
             if text.rstrip().endswith(SERVERS):
                 scripts.append("")
-        elif saved := _SAVED.findall(above):
+        elif saved := _SAVED.findall(block.text_above):
             scripts[-1] += f"cat > {saved[-1]} <<'END-OF-FILE'\n{text}END-OF-FILE\n"
     raise BadPage("no `sh` block followed by a `text` block with what it prints")
 

@@ -1,10 +1,9 @@
-"""Shared fixtures and helpers for running a server and checking for leftover locks."""
+"""The fixtures that run a server or a cluster, and the environment of every test."""
 
 from __future__ import annotations
 
 import os
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 from ticketing._host import log
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ClusterProcesses, ServerThread
+from waiting import assert_empty
 
 from tools.builds.ticketingd_build import ticketingd_path
 from tools.builds.versions import lacks
@@ -24,13 +24,6 @@ sys.path.append(str(Path(__file__).parents[1] / "adapter"))
 # The developer's environment variables must not affect the clients under test.
 for _name in os.environ.keys() - clean_environment().keys():
     del os.environ[_name]
-
-UNIT = float(os.environ.get("TEST_TIME_SCALE") or 1)
-"""The unit of real time in these tests, in seconds. Raise TEST_TIME_SCALE on a slow machine."""
-
-LONG = 30 * UNIT
-"""How many seconds to wait for an expected event. The limit is generous in case the machine is
-busy."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -62,20 +55,3 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ClusterP
             for node in made.nodes:
                 node.program = [ticketingd_path()]
         yield made
-
-
-def assert_empty(server: ServerThread) -> None:
-    """Wait until the server has no waiters or tickets. Fail on timeout."""
-    give_up = time.monotonic() + LONG
-    while True:
-        counters = server.counters()
-        left = (
-            counters.tickets,
-            counters.waiters_attached,
-            counters.waiters_detached,
-            counters.waiters_held_back,
-        )
-        if not any(left):
-            return
-        assert time.monotonic() < give_up, f"tickets, waiters left: {left}"
-        time.sleep(0.005)

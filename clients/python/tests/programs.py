@@ -7,7 +7,7 @@ import subprocess
 import sys
 import textwrap
 
-from conftest import LONG
+from waiting import LONG
 
 
 def run_program(source: str, url: str, *, prelude: str = "") -> subprocess.CompletedProcess[str]:

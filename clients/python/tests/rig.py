@@ -312,3 +312,12 @@ def only(items: Iterable[Any]) -> Any:
     """Return the only item of an iterable."""
     (item,) = items
     return item
+
+
+def expiry(queued_ns: int, waited_ms: int, lease_ms: int) -> int:
+    """Return a ticket's expected expiry time (PROTOCOL.md §6.5).
+
+    This is the time the request was queued, plus 99.8 % of the sum of the wait and the lease.
+    """
+    sum_ns = (waited_ms + lease_ms) * MS
+    return queued_ns + sum_ns - sum_ns * 2 // 1000

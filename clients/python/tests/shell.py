@@ -17,10 +17,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import ticketing.sync
-from conftest import LONG
 from ticketing._cli.signals import IGNORED_BY_PYTHON
 from ticketing_conformance.polling import eventually
 from ticketing_server.driver.environment import clean_environment
+from waiting import LONG
 
 COMMAND = (sys.executable, "-m", "ticketing._cli")
 

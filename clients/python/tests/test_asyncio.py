@@ -8,25 +8,15 @@ import logging
 import os
 import socket
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from importlib.util import find_spec
 from typing import Any
 
 import pytest
 import ticketing
-from conftest import LONG, UNIT, assert_empty
 from ticketing import events
 from ticketing_server.testing import ServerProcess, ServerThread
-
-
-def run(main: Callable[..., Coroutine[Any, Any, Any]], *args: Any) -> Any:
-    """Run a test's coroutine with a timeout."""
-
-    async def bounded() -> Any:
-        async with asyncio.timeout(4 * LONG):
-            return await main(*args)
-
-    return asyncio.run(bounded())
+from waiting import LONG, UNIT, assert_empty, run
 
 
 def test_acquire_release_extend_and_ping_succeed(server: ServerThread) -> None:

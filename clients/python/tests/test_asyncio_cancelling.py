@@ -8,9 +8,8 @@ from typing import Any
 
 import pytest
 import ticketing
-from conftest import assert_empty
-from test_asyncio import run
 from ticketing_server.testing import ServerThread
+from waiting import assert_empty, run
 
 
 class CancelledAt:

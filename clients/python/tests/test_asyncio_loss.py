@@ -6,9 +6,8 @@ import asyncio
 
 import pytest
 import ticketing
-from conftest import LONG, assert_empty
-from test_asyncio import run
 from ticketing_server.testing import ServerThread
+from waiting import LONG, assert_empty, run
 
 
 async def sleep_holding(client: ticketing.Client, *keys: str) -> None:

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 import ticketing
-from conftest import UNIT
 from programs import run_program
 from ticketing_server.testing import Certificates, ServerProcess, free_ports, make_certificates
+from waiting import UNIT
 
 pytestmark = pytest.mark.slow
 

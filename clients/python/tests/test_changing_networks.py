@@ -11,11 +11,10 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from conftest import LONG
-from test_asyncio import run
-from test_network import fails, use
+from both_apis import fails, use
 from ticketing import ConnectionFailedError, InvalidArgumentError, TlsOptions
 from ticketing_server.testing import Certificates, ServerThread, free_ports, make_certificates
+from waiting import LONG, run
 
 
 @pytest.mark.slow

@@ -6,8 +6,8 @@ import asyncio
 from contextvars import ContextVar
 
 import ticketing
-from conftest import LONG
 from ticketing._host import log
+from waiting import LONG
 
 REQUEST = ContextVar("request", default="none")
 

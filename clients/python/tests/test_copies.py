@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 import ticketing
-from conftest import LONG
 from programs import run_program
 from ticketing_server.testing import ServerThread
+from waiting import LONG
 
 APIS = {"asyncio": ticketing, "sync": ticketing.sync}
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from rig import Rig, only
-from test_core_tickets import expiry
+from rig import Rig, expiry, only
 from ticketing import InvalidArgumentError, LostError, NotHeldError
 
 

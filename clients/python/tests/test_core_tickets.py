@@ -3,18 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from rig import MS, Rig, S, only
+from rig import MS, Rig, S, expiry, only
 from ticketing import InvalidArgumentError, LostReason
 from ticketing._core.records import TicketState
-
-
-def expiry(queued_ns: int, waited_ms: int, lease_ms: int) -> int:
-    """Return a ticket's expected expiry time (PROTOCOL.md §6.5).
-
-    This is the time the request was queued, plus 99.8 % of the sum of the wait and the lease.
-    """
-    sum_ns = (waited_ms + lease_ms) * MS
-    return queued_ns + sum_ns - sum_ns * 2 // 1000
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import traceback
 
 import pytest
 import ticketing
-from conftest import LONG
+from waiting import LONG
 
 SECRET = "hunter2-hunter2-hunter2"
 

@@ -12,10 +12,12 @@ from contextlib import suppress
 import pytest
 import ticketing.sync
 from codec import decode, encode
-from conftest import LONG
 from programs import run_program
-from scripted import ScriptedServer, read_frame, welcome
+from scripted import welcome
 from ticketing_server.testing import ServerThread
+from waiting import LONG
+
+from tools.testing.scripted_server import ScriptedServer, read_frame
 
 PRELUDE = "import os, sys, threading, time, ticketing.sync\nconnect = ticketing.sync.connect"
 

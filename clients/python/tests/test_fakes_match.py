@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from test_asyncio import run
 from ticketing import InvalidArgumentError, NotHeldError
 from ticketing.testing import FakeClient, FakeSyncClient
 from ticketing_server.testing import ServerThread
+from waiting import run
 
 CLIENTS: dict[str, Callable[[str], Any]] = {
     "asyncio": ticketing.connect,

@@ -12,9 +12,9 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from conftest import LONG, UNIT
 from programs import run_program
 from ticketing_server.testing import ServerThread, make_certificates
+from waiting import LONG, UNIT
 
 GEVENT = "from gevent import monkey, sleep, spawn, Timeout\njoin = lambda job: job.get()\n"
 EVENTLET = (

@@ -15,13 +15,12 @@ from unittest.mock import Mock
 
 import pytest
 import ticketing.sync
-from conftest import LONG
 from programs import run_program
-from test_asyncio import run
 from ticketing import ClosedError, LostReason
 from ticketing._core.core import ClientCore
 from ticketing._core.requests import RequestTable
 from ticketing_server.testing import ServerThread
+from waiting import LONG, run
 
 
 def test_a_log_handler_that_blocks_delays_no_call(server: ServerThread) -> None:

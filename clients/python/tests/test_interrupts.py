@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from conftest import LONG
 from ticketing import _sync_ticket, _ticket_facts
 from ticketing._driver import base, runner, thread
 from ticketing._host import threads
 from ticketing_server.testing import ServerThread
+from waiting import LONG
 
 OWN_FILES = {
     module.__file__

@@ -6,17 +6,15 @@ import asyncio
 import os
 import socket
 import ssl
-import time
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
 import ticketing
+from both_apis import fails, use
 from codec import encode
-from conftest import LONG
-from scripted import ScriptedServer, read_frame, welcome
-from test_asyncio import run
+from scripted import welcome
 from ticketing import TlsOptions
 from ticketing_server.authority import issue, new_authority
 from ticketing_server.testing import (
@@ -26,43 +24,9 @@ from ticketing_server.testing import (
     free_ports,
     make_certificates,
 )
+from waiting import LONG, run
 
-
-async def use(url: str, **options: object) -> None:
-    """Acquire and release a ticket with both the asyncio and blocking APIs."""
-    async with (
-        ticketing.connect(url, **options) as client,  # type: ignore[arg-type]
-        client.acquire("k", wait_timeout=LONG),
-    ):
-        pass
-    await asyncio.to_thread(use_sync, url, **options)
-
-
-def use_sync(url: str, **options: object) -> None:
-    with (
-        ticketing.sync.connect(url, **options) as client,  # type: ignore[arg-type]
-        client.acquire("k", wait_timeout=LONG),
-    ):
-        pass
-
-
-def fails(url: str, error: type[ticketing.TicketingError], **options: object) -> str:
-    """Check that connecting fails promptly with both APIs, and return the error message."""
-    texts = []
-
-    async def opening() -> None:
-        with pytest.raises(error) as failure:
-            await ticketing.connect(url, **options)  # type: ignore[arg-type]
-        texts.append(str(failure.value))
-
-    began = time.monotonic()
-    run(opening)
-    with pytest.raises(error) as failure:
-        ticketing.sync.connect(url, **options)  # type: ignore[arg-type]
-    texts.append(str(failure.value))
-    assert time.monotonic() - began < LONG
-    assert texts[0] == texts[1]
-    return texts[0]
+from tools.testing.scripted_server import ScriptedServer, read_frame
 
 
 def has_ipv6() -> bool:

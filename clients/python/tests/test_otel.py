@@ -7,7 +7,6 @@ import asyncio
 import pytest
 import ticketing
 import ticketing.sync
-from conftest import assert_empty
 from opentelemetry import trace
 from opentelemetry.sdk.trace import ReadableSpan, TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -15,6 +14,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import StatusCode
 from ticketing import otel
 from ticketing_server.testing import ServerThread
+from waiting import assert_empty
 
 EXPORTER = InMemorySpanExporter()
 trace.set_tracer_provider(TracerProvider())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -12,9 +11,10 @@ import textwrap
 from pathlib import Path
 
 import pytest
-from conftest import LONG
+from waiting import LONG
 
 from tools.builds.versions import lacks
+from tools.testing.code_blocks import code_blocks
 
 ROOT = Path(__file__).parents[1]
 
@@ -65,7 +65,7 @@ def completed(code: str) -> str:
 def test_pyright_accepts_the_readme_the_examples_and_the_interfaces(tmp_path: Path) -> None:
     if reason := lacks("node"):
         pytest.skip(reason)
-    blocks = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text("utf-8"), re.DOTALL)
+    blocks = code_blocks((ROOT / "README.md").read_text("utf-8"), "python")
     assert blocks
     for number, code in enumerate(blocks, 1):
         (tmp_path / f"readme_{number}.py").write_text(completed(code), "utf-8")

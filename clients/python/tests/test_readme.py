@@ -13,16 +13,18 @@ from pathlib import Path
 import pytest
 import ticketing
 import ticketing.sync
-from conftest import LONG
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
+from waiting import LONG
+
+from tools.testing.code_blocks import code_blocks, parse_blocks
 
 ROOT = Path(__file__).parents[1]
 README = (ROOT / "README.md").read_text("utf-8")
 
 
 def test_the_readmes_examples_match_their_files() -> None:
-    printed = re.findall(r"<!-- example: (\S+) -->\n```python\n(.*?)```", README, re.DOTALL)
+    printed = [(name, it.code) for it in parse_blocks(README) if (name := it.label("example"))]
     assert len(printed) == 2
     for name, text in printed:
         assert text == (ROOT / name).read_text("utf-8")
@@ -88,7 +90,7 @@ def test_every_public_name_is_documented() -> None:
 
 
 def test_the_example_of_try_acquire_holds_its_key(server: ServerThread) -> None:
-    (code,) = re.findall(r"```python\n(if [^\n]*try_acquire.*?)```", README, re.DOTALL)
+    (code,) = (it for it in code_blocks(README, "python") if re.match("if .*try_acquire", it))
     with ticketing.sync.connect(server.url) as client:
         holders: list[int] = []
 
@@ -101,7 +103,7 @@ def test_the_example_of_try_acquire_holds_its_key(server: ServerThread) -> None:
 
 
 def test_the_example_of_an_outage_passes() -> None:
-    (code,) = re.findall(r"```python\n(import pytest.*?)```", README, re.DOTALL)
+    (code,) = (it for it in code_blocks(README, "python") if it.startswith("import pytest"))
     exec(code, {})
 
 

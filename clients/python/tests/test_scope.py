@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import sys
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
@@ -14,9 +13,11 @@ from typing import Any
 
 import pytest
 import ticketing
-from conftest import LONG, assert_empty
 from ticketing.testing import FakeClient
 from ticketing_server.testing import ServerThread
+from waiting import LONG, assert_empty
+
+from tools.testing.code_blocks import code_blocks
 
 UNHEARD = "the task that entered its block has ended, so the block can't be cancelled"
 UNEXPLAINED = "was cancelled without a LostError"
@@ -177,7 +178,7 @@ def test_the_readmes_thread_keeps_its_key_when_its_task_is_cancelled(
     monkeypatch.setitem(sys.modules, "reports", reports)
     monkeypatch.setenv("TICKETING_URL", server.url)
     readme = (Path(__file__).parents[1] / "README.md").read_text("utf-8")
-    (source,) = re.findall(r"### Work in a thread\n.*?```python\n(.*?)```", readme, re.DOTALL)
+    source = code_blocks(readme.partition("### Work in a thread\n")[2], "python")[0]
     page: dict[str, Any] = {}
     exec(source, page)
 

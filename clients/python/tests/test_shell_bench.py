@@ -10,11 +10,11 @@ from itertools import islice
 
 import pytest
 import ticketing.sync
-from conftest import assert_empty
 from shell import COMMAND, environment, finish
 from ticketing._cli.bench import Latencies
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+from waiting import assert_empty
 
 
 def test_percentiles_are_accurate_to_within_a_percent() -> None:

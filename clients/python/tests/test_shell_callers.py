@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 import ticketing
-from conftest import assert_empty
 from shell import (
     CTRL_C,
     PYTHON,
@@ -29,6 +28,7 @@ from shell import (
 )
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+from waiting import assert_empty
 
 
 def needs(*programs: str) -> pytest.MarkDecorator:

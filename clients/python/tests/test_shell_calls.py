@@ -12,12 +12,14 @@ import subprocess
 import pytest
 import ticketing.sync
 from codec import decode, encode
-from conftest import LONG, assert_empty
-from scripted import ScriptedServer, read_frame, welcome
+from scripted import welcome
 from shell import COMMAND, environment, finish, running
 from ticketing import LostReason
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+from waiting import LONG, assert_empty
+
+from tools.testing.scripted_server import ScriptedServer, read_frame
 
 
 def test_a_ticket_outlives_the_command_that_took_it(server: ServerThread) -> None:

@@ -16,8 +16,7 @@ from typing import Any
 import pytest
 import ticketing.sync
 from codec import encode
-from conftest import LONG, assert_empty
-from scripted import ScriptedServer, read_frame, welcome
+from scripted import welcome
 from shell import COMMAND, environment, finish
 from ticketing._cli import check as check_module
 from ticketing._cli import connection as connection_module
@@ -31,6 +30,9 @@ from ticketing_server.testing import (
     ServerThread,
     make_certificates,
 )
+from waiting import LONG, assert_empty
+
+from tools.testing.scripted_server import ScriptedServer, read_frame
 
 SECRET = "the secret of these tests"
 Found = dict[str, Any]

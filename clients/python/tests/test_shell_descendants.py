@@ -13,10 +13,10 @@ from contextlib import contextmanager
 
 import pytest
 import ticketing.sync
-from conftest import LONG
 from shell import COMMAND, Run, environment, running
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
+from waiting import LONG
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has subreapers")
 

@@ -11,10 +11,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from conftest import LONG
 from shell import CTRL_C, CTRL_Z, PYTHON, TESTS, TICKETING, finish, is_stopped, open_bash, processes
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+from waiting import LONG
 
 needs_flock = pytest.mark.skipif(
     sys.platform != "linux" or not (shutil.which("flock") and shutil.which("bash")),

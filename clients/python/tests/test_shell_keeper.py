@@ -7,11 +7,11 @@ import signal
 
 import pytest
 import ticketing.sync
-from conftest import assert_empty
 from shell import Run, is_group_alive, running, take
 from ticketing._cli.signals import send_to_group
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+from waiting import assert_empty
 
 
 def test_the_command_never_starts_if_the_front_process_is_killed_first(

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from conftest import LONG
 from rig import Rig, S
 from shell import COMMAND, environment, finish, running
 from ticketing._cli import holder
@@ -27,6 +26,7 @@ from ticketing_server.testing import (
     make_certificates,
     running_cluster,
 )
+from waiting import LONG
 
 OLD, NEW = "the-old-secret-is-long-enough", "the-new-secret-is-long-enough"
 Rotate = Callable[[], None]

@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 import ticketing.sync
-from conftest import LONG, assert_empty
 from shell import COMMAND, Run, environment, finish, is_group_alive, running, take
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import (
@@ -24,6 +23,7 @@ from ticketing_server.testing import (
     ServerThread,
     make_certificates,
 )
+from waiting import LONG, assert_empty
 
 SLEEP = "sleep 600"
 WITH_CHILDREN = f"{SLEEP} & {SLEEP} & {SLEEP}"

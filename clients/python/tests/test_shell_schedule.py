@@ -10,10 +10,10 @@ from collections.abc import Iterator
 
 import pytest
 import ticketing.sync
-from conftest import LONG, UNIT, assert_empty
 from shell import Run, finish, is_group_alive, running
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
+from waiting import LONG, UNIT, assert_empty
 
 DEAF = 'trap "echo asked" TERM; echo ready; while :; do sleep 0.05; done'
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import ticketing.sync
 from codec import decode, encode
-from scripted import ScriptedServer, read_frame, welcome
+from scripted import welcome
 from shell import Run, finish, running
 from ticketing import ConnectionFailedError, HeldError, Inspection, WaitTimeoutError
 from ticketing._cli.waiting import _holders
@@ -18,6 +18,8 @@ from ticketing._inspection import inspection_of
 from ticketing.errors import caused_by
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+
+from tools.testing.scripted_server import ScriptedServer, read_frame
 
 CRON = ("-n", "-q", "-E", "0", "--", "echo", "ran")
 

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from conftest import LONG
+from waiting import LONG
 
 # A process of its own, because `Signals` replaces the handlers of the process that uses it.
 PROGRAM = """

@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from conftest import assert_empty
 from shell import finish
 from ticketing_server.testing import ServerThread
+from waiting import assert_empty
 
 SECRET = "the-secret-of-the-blue-team"
 BENCH = ("bench", "--duration", "100ms", "--callers", "2")

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from conftest import UNIT
 from shell import (
     CTRL_C,
     CTRL_Z,
@@ -26,6 +25,7 @@ from shell import (
 from ticketing._cli.interrupts import is_ended_by
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
+from waiting import UNIT
 
 pytestmark = pytest.mark.skipif(shutil.which("bash") is None, reason="there is no bash")
 only_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the witness")

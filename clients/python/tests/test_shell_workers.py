@@ -9,8 +9,8 @@ import sys
 from contextlib import closing, suppress
 
 import pytest
-from conftest import assert_empty
 from shell import CTRL_C, TICKETING, open_bash, processes, started
+from waiting import assert_empty
 
 pytestmark = pytest.mark.skipif(
     sys.platform != "linux" or not shutil.which("bash"), reason="needs Linux and bash"

@@ -8,8 +8,8 @@ import time
 
 import pytest
 import ticketing
-from test_asyncio import run
 from ticketing_server.testing import ServerThread
+from waiting import run
 
 
 def test_sockets_have_tcp_nodelay_and_a_user_timeout(server: ServerThread) -> None:

@@ -13,11 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import ticketing.sync
-from conftest import LONG, assert_empty
 from ticketing import LostReason
 from ticketing.events import Event
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
+from waiting import LONG, assert_empty
 
 
 def test_acquire_release_extend_and_ping_succeed(server: ServerThread) -> None:

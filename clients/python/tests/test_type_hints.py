@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from conftest import LONG
+from waiting import LONG
 
 # A name that is imported on demand stays in its module afterwards, which would hide a mistake. So
 # the program starts in a new interpreter, with the names that are there from the start.

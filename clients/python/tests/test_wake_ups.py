@@ -11,13 +11,13 @@ from unittest.mock import Mock
 
 import pytest
 import ticketing.sync
-from conftest import LONG, UNIT
 from programs import run_program
 from ticketing._driver import runner, thread
 from ticketing._host import threads
 from ticketing._host.threads import HAS_EVENTFD, SocketPair
 from ticketing._options import Options
 from ticketing_server.testing import ServerThread
+from waiting import LONG, UNIT
 
 needs_waker = pytest.mark.skipif(not HAS_EVENTFD, reason="only Linux has a waker for callers")
 

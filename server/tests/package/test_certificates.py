@@ -18,6 +18,7 @@ from ticketing_server.cli import main
 from ticketing_server.dispatcher.connections import LANGUAGES
 
 from tools.builds.environments import ROOT
+from tools.testing.code_blocks import code_blocks
 
 SECRET = "0123456789abcdef0123456789abcdef"
 KEYS = ("ca.key", "server.key", "client.key")
@@ -144,7 +145,7 @@ def test_refusals_say_what_to_do(folder: Path, capsys: pytest.CaptureFixture[str
 
 def test_the_commands_in_the_documentation_make_the_same(tmp_path: Path) -> None:
     page = (ROOT / "docs" / "operate" / "tls.md").read_text()
-    commands = page.split("## With OpenSSL\n")[1].split("```sh\n")[1].split("```")[0]
+    commands = code_blocks(page.split("## With OpenSSL\n")[1], "sh")[0]
     subprocess.run(["bash", "-eu", "-c", commands], cwd=tmp_path, check=True, capture_output=True)
     verify(tmp_path)
     assert all((tmp_path / name).stat().st_mode & 0o77 == 0 for name in ("ca.key", "server.key"))

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tools.generate import server_files as generated
+from tools.testing.code_blocks import code_blocks
 
 README = Path(__file__).resolve().parents[2] / "README.md"
 
@@ -28,6 +29,6 @@ def test_the_dependencies_are_those_of_the_package() -> None:
 
 
 def test_the_example_for_tests_runs(capsys: pytest.CaptureFixture[str]) -> None:
-    code = README.read_text().split("```python\n")[1].split("```")[0]
+    code = code_blocks(README.read_text(), "python")[0]
     exec(compile(code, "README.md", "exec"), {})
     assert capsys.readouterr().out.startswith("ticketing://127.0.0.1:")

@@ -11,10 +11,12 @@ import hmac
 import socket
 import struct
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from types import TracebackType
+from collections.abc import Callable, Sequence
+
+from tools.testing.scripted_server import ScriptedServer, read_frame
 
 GREETING = b"TICKET" + bytes([4, 5, 0, 255]) + bytes(range(16))
+REQUEST_START = struct.Struct(">BHQ")
 GRANTED = struct.Struct(">BHQQI")
 RELEASED = struct.Struct(">BHQ")
 
@@ -33,7 +35,7 @@ def honest(op: int, request_id: int, token: int) -> bytes:
     return RELEASED.pack(ord("P"), 8, request_id)
 
 
-class ScriptedServer:
+class FakeLockServer(ScriptedServer):
     """A server that listens on a free port and calls `answer` to reply to each request.
 
     It replies to each hello frame with the next item in `welcomes`, repeating the last item once
@@ -48,65 +50,25 @@ class ScriptedServer:
         wrong_proof: bool = False,
         welcomes: Sequence[Welcome] = ((0, ""),),
     ) -> None:
+        super().__init__(self._answer_requests)
         self._answer = answer
         self._welcomes = list(welcomes)
         self._secret = secret
         self._wrong_proof = wrong_proof
         self._token = 0
         self._lock = threading.Lock()
-        self._listener = socket.create_server(("127.0.0.1", 0))
-        self._sockets: list[socket.socket] = []
-        self._threads = [threading.Thread(target=self._accept)]
-        self.port: int = self._listener.getsockname()[1]
 
-    def __enter__(self) -> ScriptedServer:
-        self._threads[0].start()
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self._listener.shutdown(socket.SHUT_RDWR)
-        self._listener.close()
-        self._threads[0].join()
-        for each in self._sockets:
-            try:
-                each.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass
-            each.close()
-        for thread in self._threads[1:]:
-            thread.join()
-
-    def _accept(self) -> None:
+    def _answer_requests(self, connection: socket.socket) -> None:
+        connection.sendall(GREETING)
+        hello = read_frame(connection)
+        assert hello[0] == ord("H")
+        connection.sendall(self._welcome(hello[3:]))
         while True:
-            try:
-                accepted, _ = self._listener.accept()
-            except OSError:
-                return
-            self._sockets.append(accepted)
-            thread = threading.Thread(target=self._serve, args=(accepted,))
-            self._threads.append(thread)
-            thread.start()
-
-    def _serve(self, connection: socket.socket) -> None:
-        try:
-            connection.sendall(GREETING)
-            frames = _frames(connection)
-            op, hello = next(frames)
-            assert op == ord("H")
-            connection.sendall(self._welcome(hello))
-            for op, body in frames:
-                request_id = int.from_bytes(body[:8], "big")
-                with self._lock:
-                    self._token += op == ord("A")
-                    token = self._token
-                connection.sendall(self._answer(op, request_id, token))
-        except (OSError, StopIteration):
-            return
+            op, _length, request_id = REQUEST_START.unpack_from(read_frame(connection))
+            with self._lock:
+                self._token += op == ord("A")
+                token = self._token
+            connection.sendall(self._answer(op, request_id, token))
 
     def _welcome(self, hello: bytes) -> bytes:
         fixed, mac, label = hello[:29], hello[29:61], hello[61:]
@@ -124,10 +86,3 @@ class ScriptedServer:
 
     def _mac(self, *parts: bytes) -> bytes:
         return hmac.digest(self._secret, b"".join(parts), hashlib.sha256)
-
-
-def _frames(connection: socket.socket) -> Iterator[tuple[int, bytes]]:
-    with connection.makefile("rb") as stream:
-        while len(header := stream.read(3)) == 3:
-            op, length = struct.unpack(">BH", header)
-            yield op, stream.read(length)

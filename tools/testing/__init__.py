@@ -1,0 +1,1 @@
+"""Holds the support code that tests in several folders share."""
