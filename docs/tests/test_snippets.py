@@ -41,7 +41,9 @@ def shell(script: str, folder: Path, **variables: str) -> str:
     return subprocess.check_output(["bash", "-ec", script], cwd=folder, env=environment, text=True)
 
 
-@pytest.mark.parametrize("page", [page for page in PAGES if blocks(page, "(?:sh|yaml)")])
+@pytest.mark.parametrize(
+    "page", [page for page in PAGES if blocks(page, "sh") or blocks(page, "yaml")]
+)
 def test_commands_and_yaml_are_well_formed(page: str) -> None:
     flags = {setting.flag for setting in SETTINGS} | {"--check", "--print-settings"}
     for block in blocks(page, "sh"):
