@@ -13,7 +13,7 @@ from measure.servers import BenchError
 from tools.builds.versions import lacks
 
 
-def test_memory_is_no_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_tmpfs_is_refused_as_the_disk(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     host.filesystem(tmp_path)
     monkeypatch.setattr(host, "filesystem", lambda folder: "tmpfs")
     with pytest.raises(BenchError, match="use another --disk"):

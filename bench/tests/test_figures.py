@@ -65,7 +65,7 @@ def test_the_ratio_is_that_of_the_medians_with_the_range_of_the_rounds() -> None
         ("herd", {"last_s": 35}, {"last_s": 5.1}, False),
     ],
 )
-def test_gates_decide_from_the_right_side(
+def test_each_gate_compares_in_the_right_direction(
     name: str, first: dict[str, Any], second: dict[str, Any], met: bool | None
 ) -> None:
     assert result(name, [(first, second)]).met is met

@@ -21,7 +21,7 @@ def process() -> Iterator[ServerProcess]:
         yield server
 
 
-def where(server: ServerProcess) -> tuple[str | int, ...]:
+def flags_for(server: ServerProcess) -> tuple[str | int, ...]:
     assert server.process is not None
     return ("--port", server.address[1], "--server-pid", server.process.pid, "--json")
 
@@ -39,7 +39,7 @@ def where(server: ServerProcess) -> tuple[str | int, ...]:
     ],
     ids=lambda value: " ".join(map(str, value)) if isinstance(value, tuple) else "",
 )
-def test_every_reply_is_right_and_nothing_stays(
+def test_every_reply_is_verified_and_no_ticket_or_waiter_remains(
     loadgen: Path,
     start_ticketing_server: Callable[..., ServerThread],
     arguments: tuple[str | int, ...],
@@ -68,8 +68,10 @@ def test_a_million_distinct_keys_leave_memory_where_it_was(
     loadgen: Path, process: ServerProcess
 ) -> None:
     few = ("--connections", 1, "--in-flight", 64)
-    before = report(run(loadgen, *where(process), *few, "--requests", 100_000))
-    after = report(run(loadgen, *where(process), *few, "--distinct-keys", "--requests", 2_000_000))
+    before = report(run(loadgen, *flags_for(process), *few, "--requests", 100_000))
+    after = report(
+        run(loadgen, *flags_for(process), *few, "--distinct-keys", "--requests", 2_000_000)
+    )
     assert after["verified"]["released"] == 1_000_000
     before_kib = before["server_rss_kib"]["emptied"]
     assert after["server_rss_kib"]["emptied"] <= 1.1 * before_kib

@@ -10,21 +10,21 @@ from ticketing_conformance.adapters.languages import ROOT_DIR
 from bench.soak.runs import long_runs
 
 
-def test_long_runs_have_names_of_their_own():
+def test_long_runs_have_unique_names():
     names = [run.name for run in long_runs()]
     assert len(names) == len(set(names))
     assert {"kills-of-the-leader", "killed-at-random-moments", "rolling-restart"} <= set(names)
     assert {"mutants", "fuzz", "simulation"} <= set(names)
 
 
-def test_modules_of_their_own_folder_are_there():
+def test_the_module_of_a_run_exists_in_its_folder():
     for run in long_runs():
         if run.folder:
             module = ROOT_DIR / run.folder / run.command[2].replace(".", "/")
             assert (module / "__main__.py").is_file() or module.with_suffix(".py").is_file()
 
 
-def test_a_name_that_is_none():
+def test_an_unknown_run_is_refused_with_the_known_names():
     command = [sys.executable, "-m", "bench.soak.runs", "--only", "nonsense"]
     done = subprocess.run(command, capture_output=True, timeout=60, check=False)
     assert done.returncode == 2

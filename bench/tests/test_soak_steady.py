@@ -17,7 +17,7 @@ def test_each_slow_minute_is_named() -> None:
     ]
 
 
-def test_memory_may_settle_first_and_then_stays() -> None:
+def test_memory_may_grow_only_during_the_warm_up() -> None:
     settles = [[30.0 + min(10 * minute, 20), 50.0] for minute in range(12)]
     assert problems([3.0] * 12, settles) == []
     grows = [[50.0, 50.0 + minute] for minute in range(12)]

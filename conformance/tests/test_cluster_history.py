@@ -24,20 +24,20 @@ A = Holding("a", ("k",), 1, 100, 200)
 B = Holding("b", ("k",), 2, 200, 300)
 
 
-def of(*holdings: Holding) -> History:
+def history_of(*holdings: Holding) -> History:
     return History(holdings=list(holdings))
 
 
 def test_consecutive_holders_are_valid() -> None:
-    assert faults(of(B, A)) == []
+    assert faults(history_of(B, A)) == []
 
 
 def test_holders_of_different_keys_may_overlap() -> None:
-    assert faults(of(A, replace(B, keys=("l",), began_ns=150))) == []
+    assert faults(history_of(A, replace(B, keys=("l",), began_ns=150))) == []
 
 
 def test_an_overlap_of_one_nanosecond_is_a_fault() -> None:
-    (found,) = faults(of(A, replace(B, began_ns=199)))
+    (found,) = faults(history_of(A, replace(B, began_ns=199)))
     assert "k: b had token 2" in found
 
 
@@ -45,25 +45,27 @@ def test_an_overlap_of_non_consecutive_tokens_is_a_fault() -> None:
     long = replace(A, ended_ns=1000)
     between = replace(B, began_ns=1000, ended_ns=1100)
     late = Holding("c", ("k",), 3, 900, 950)
-    assert len(faults(of(long, between, late))) == 1
+    assert len(faults(history_of(long, between, late))) == 1
 
 
 def test_a_later_holder_with_a_lower_token_is_a_fault() -> None:
-    assert len(faults(of(replace(A, token=5), B))) == 1
+    assert len(faults(history_of(replace(A, token=5), B))) == 1
 
 
 def test_overlapping_sets_give_one_fault_per_key() -> None:
-    found = faults(of(replace(A, keys=("k", "l")), replace(B, keys=("k", "l"), began_ns=150)))
+    found = faults(
+        history_of(replace(A, keys=("k", "l")), replace(B, keys=("k", "l"), began_ns=150))
+    )
     assert len(found) == 2
 
 
 def test_a_token_granted_twice_is_a_fault() -> None:
-    (found,) = faults(of(A, replace(B, token=1, keys=("l",))))
+    (found,) = faults(history_of(A, replace(B, token=1, keys=("l",))))
     assert found == "token 1 was granted to a and to b"
 
 
 def test_a_ticket_lost_early_is_a_fault() -> None:
-    (found,) = faults(of(replace(A, lost="not_held")))
+    (found,) = faults(history_of(replace(A, lost="not_held")))
     assert "a lost token 1 of k too early: not_held" in found
 
 
@@ -115,15 +117,15 @@ def semaphore(*spans: tuple[int, int], limit: int = 2) -> list[Holding]:
 
 def test_a_semaphore_may_have_as_many_holders_as_its_limit() -> None:
     holdings = semaphore((0, 100), (10, 20), (20, 30), (30, 200), (100, 150))
-    assert faults(of(*holdings)) == []
+    assert faults(history_of(*holdings)) == []
     assert most_holders(holdings) == 2
 
 
 def test_more_holders_than_the_limit_is_a_fault() -> None:
-    (found,) = faults(of(*semaphore((0, 100), (10, 21), (20, 30))))
+    (found,) = faults(history_of(*semaphore((0, 100), (10, 21), (20, 30))))
     assert found.startswith("k: 3 holders with a limit of 2: c10 (token 10), c11")
 
 
 def test_the_smallest_limit_among_the_holders_applies() -> None:
-    (found,) = faults(of(A, *semaphore((150, 160), limit=9)))
+    (found,) = faults(history_of(A, *semaphore((150, 160), limit=9)))
     assert "2 holders with a limit of 1" in found

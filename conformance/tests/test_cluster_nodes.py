@@ -16,16 +16,18 @@ FOLLOWS = View(
 )
 
 
-def of(term: int, *, leads: bool) -> View:
+def view_in_term(term: int, *, leads: bool) -> View:
     return View(leads, True, term, 9, 9, 3, True)
 
 
 def test_leader_of_picks_the_leader_with_the_highest_term():
-    assert leader_of({0: of(2, leads=True), 1: of(3, leads=True), 2: FOLLOWS}) == 1
+    assert (
+        leader_of({0: view_in_term(2, leads=True), 1: view_in_term(3, leads=True), 2: FOLLOWS}) == 1
+    )
 
 
 def test_leader_of_ignores_a_leader_with_a_stale_term():
-    assert leader_of({0: of(2, leads=True), 1: FOLLOWS, 2: FOLLOWS}) is None
+    assert leader_of({0: view_in_term(2, leads=True), 1: FOLLOWS, 2: FOLLOWS}) is None
 
 
 def test_leader_of_returns_none_if_no_node_leads():

@@ -43,7 +43,9 @@ FROM_THE_ADDRESS = re.compile(
         ("npm install ./ticketing-client-0.1.0.tgz", False),
     ],
 )
-def test_names_are_told_from_paths(command: str, is_found: bool) -> None:
+def test_an_install_from_a_registry_is_detected_but_not_one_from_a_path(
+    command: str, is_found: bool
+) -> None:
     assert bool(FROM_A_REGISTRY.search(command)) == is_found
 
 
@@ -59,7 +61,9 @@ def test_names_are_told_from_paths(command: str, is_found: bool) -> None:
         (f"go mod edit -replace {REPOSITORY.removeprefix('https://')}/clients/go=../a", False),
     ],
 )
-def test_fetching_is_told_from_naming(command: str, is_found: bool) -> None:
+def test_a_fetch_from_the_repository_is_detected_but_not_a_mention(
+    command: str, is_found: bool
+) -> None:
     assert bool(FROM_THE_ADDRESS.search(command)) == is_found
 
 

@@ -191,7 +191,9 @@ def test_sigterm_during_a_loss_ends_the_program(
         assert leader.wait(LONG) == 0
 
 
-def test_a_standby_waits_in_turns(server: ServerThread, tmp_path: Path) -> None:
+def test_a_standby_queues_again_after_each_wait_timeout(
+    server: ServerThread, tmp_path: Path
+) -> None:
     program = recipe("leader").replace("wait_timeout=300", "wait_timeout=0.05")
     with ticketing.sync.connect(server.url, secret=SECRET) as client:
         ticket = client.acquire("invoices/leader")
@@ -205,7 +207,7 @@ def test_a_standby_waits_in_turns(server: ServerThread, tmp_path: Path) -> None:
             standby.communicate()
 
 
-def test_a_standby_of_celery_beat_ends_its_turn(server: ServerThread) -> None:
+def test_a_standby_of_celery_beat_exits_when_its_wait_times_out(server: ServerThread) -> None:
     page = (DOCS / "frameworks/celery.md").read_text("utf-8")
     (line,) = re.findall(r"^ticketing run shop/beat .*", page, re.MULTILINE)
     words = line.replace("--wait 5m", "--wait 1s").split()
@@ -266,7 +268,7 @@ def test_a_hung_cron_job_is_ended_and_reported(server: ServerThread) -> None:
     assert b"--at-most" in done.stderr
 
 
-def test_no_more_than_three_have_a_place(server: ServerThread, tmp_path: Path) -> None:
+def test_the_semaphore_admits_at_most_three_holders(server: ServerThread, tmp_path: Path) -> None:
     programs = [start(recipe("places"), server, tmp_path) for _ in range(2)]
     most = 0
     while any(program.poll() is None for program in programs):
@@ -314,7 +316,7 @@ def test_a_client_records_what_it_held(server: ServerThread) -> None:
     assert lines == [("granted", token), ("released", token)]
 
 
-def test_the_client_written_in_an_afternoon(server: ServerThread, tmp_path: Path) -> None:
+def test_the_perl_client_of_the_manual_works(server: ServerThread, tmp_path: Path) -> None:
     if shutil.which("perl") is None:
         pytest.skip("perl is missing")
     text = (DOCS / "write-a-client.md").read_text("utf-8")

@@ -34,7 +34,7 @@ def following_tests() -> list[Any]:
     return [it for it in members if hasattr(it, "sections")]
 
 
-def test_the_python_server_meets_every_page() -> None:
+def test_every_page_has_a_test_with_the_python_server() -> None:
     met = {
         section.partition("#")[0]
         for test in following_tests()

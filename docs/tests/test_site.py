@@ -155,7 +155,7 @@ def test_the_menu_names_the_current_protocol(site: Path, page: Any) -> None:
 
 
 @pytest.mark.parametrize("motion", ["no-preference", "reduce"])
-def test_the_recording_starts_full(page: Any, motion: str) -> None:
+def test_the_recording_starts_with_a_full_screen(page: Any, motion: str) -> None:
     page.emulate_media(reduced_motion=motion)
     page.goto((ROOT / "docs/failover.svg").as_uri())
     shown = page.evaluate("""() => {

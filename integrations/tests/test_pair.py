@@ -42,7 +42,9 @@ with ticketing.sync.connect() as client:
         ("start 1 None", (), "is not"),
     ],
 )
-def test_the_judge(log: str, killed: tuple[int, ...], fault: str) -> None:
+def test_faults_are_found_in_the_log_of_two_instances(
+    log: str, killed: tuple[int, ...], fault: str
+) -> None:
     found = next(faults_in(log.split(","), killed), "")
     assert fault in found
     assert bool(found) == bool(fault)

@@ -64,7 +64,9 @@ def lines_of(log: str) -> list[str]:
         ("start 1 10.5", (), False, "is not"),
     ],
 )
-def test_the_judge_of_runs(log: str, killed: tuple[int, ...], queued: bool, fault: str) -> None:
+def test_faults_are_found_in_the_log_of_runs(
+    log: str, killed: tuple[int, ...], queued: bool, fault: str
+) -> None:
     found = next(faults_in(lines_of(log), SCHEDULE, killed, queued=queued), "")
     assert fault in found
     assert bool(found) == bool(fault)
@@ -80,7 +82,9 @@ def test_the_judge_of_runs(log: str, killed: tuple[int, ...], queued: bool, faul
         ((10, 40), [(23, 29)], [20, 30]),
     ],
 )
-def test_the_judge_of_gaps(judged: Span, excused: list[Span], missed: list[int]) -> None:
+def test_missed_ticks_are_found_unless_they_are_excused(
+    judged: Span, excused: list[Span], missed: list[int]
+) -> None:
     lines = lines_of("start 1 10000,end 1,start 2 40100,end 2")
     assert missed_ticks(lines, SCHEDULE, judged, excused) == missed
 

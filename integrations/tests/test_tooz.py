@@ -128,7 +128,9 @@ def test_every_form_of_url(start: Start, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("query", ["lock_timout=5", "lock_timeout=soon", "ca_file=ca.pem"])
-def test_a_wrong_option(start: Start, server: ServerThread, query: str) -> None:
+def test_a_wrong_option_in_the_url_is_refused(
+    start: Start, server: ServerThread, query: str
+) -> None:
     with pytest.raises(tooz.ToozError, match=r"lock_tim|tls is set"):
         start(f"{server.url}?{query}")
 
@@ -171,7 +173,9 @@ def test_paused_grants_are_an_error_and_no_conflict(start: Start) -> None:
             lock.acquire(blocking=False)
 
 
-def test_the_token_the_loss_and_long_names(start: Start, server: ServerThread) -> None:
+def test_a_lock_has_a_token_notices_a_break_and_may_have_a_long_name(
+    start: Start, server: ServerThread
+) -> None:
     coordinator = start(server.url, key_prefix="app/")
     with ticketing.sync.connect(server.url) as client, coordinator.get_lock(b"k") as lock:
         (holder,) = client.inspect("app/k").holders

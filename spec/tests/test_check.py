@@ -235,7 +235,7 @@ def test_a_mistake_is_named(change: Callable[[Raw], None], message: str) -> None
     assert [p for p in found if message in p], found
 
 
-def test_a_file_that_is_no_toml_or_not_there(tmp_path: Path) -> None:
+def test_an_invalid_or_missing_file_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "broken.toml"
     path.write_text("limit = [")
     assert check_file(path)[0].startswith("broken.toml: is not toml: ")

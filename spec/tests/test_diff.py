@@ -51,7 +51,7 @@ def edit(path: Path, change: str) -> None:
 
 
 @pytest.mark.parametrize("change", BREAKING.values(), ids=BREAKING)
-def test_a_breaking_edit(
+def test_a_breaking_edit_fails_only_after_a_release(
     files: tuple[Path, Path], change: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run("freeze", files) == 0
@@ -68,7 +68,7 @@ def test_a_breaking_edit(
 
 
 @pytest.mark.parametrize("change", HARMLESS.values(), ids=HARMLESS)
-def test_a_harmless_edit(
+def test_a_harmless_edit_passes_after_a_release(
     files: tuple[Path, Path], change: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run("freeze", files, "--released") == 0
@@ -79,7 +79,7 @@ def test_a_harmless_edit(
     assert "BREAKING" not in out
 
 
-def test_fields_that_change_places(
+def test_reordering_fields_is_a_breaking_edit(
     files: tuple[Path, Path], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run("freeze", files, "--released") == 0
@@ -91,7 +91,7 @@ def test_fields_that_change_places(
     assert "order changed from request_id, wait_ms, lease_ms" in capsys.readouterr().out
 
 
-def test_no_change_and_no_second_release(
+def test_a_released_copy_matches_and_cannot_be_frozen_again(
     files: tuple[Path, Path], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run("freeze", files) == 0
@@ -102,7 +102,7 @@ def test_no_change_and_no_second_release(
     assert "v4.toml is released and can't be changed" in capsys.readouterr().err
 
 
-def test_a_copy_that_says_nothing_of_its_state(
+def test_a_copy_without_the_frozen_flag_is_refused(
     files: tuple[Path, Path], capsys: pytest.CaptureFixture[str]
 ) -> None:
     files[1].write_text(TEXT)
@@ -110,7 +110,7 @@ def test_a_copy_that_says_nothing_of_its_state(
     assert "v4.toml: lacks frozen; expected true or false" in capsys.readouterr().err
 
 
-def test_the_copy_in_the_repository_takes_the_present_spec() -> None:
+def test_the_spec_is_compatible_with_its_frozen_copies() -> None:
     assert main(["diff"]) == 0
 
 

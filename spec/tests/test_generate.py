@@ -18,7 +18,7 @@ from ticketing_spec.model import SpecError
 DIGESTS = {load_spec().digest, load_spec("version3").digest, load_formats().digest}
 
 
-def test_what_is_committed_is_fresh() -> None:
+def test_the_committed_files_are_up_to_date() -> None:
     """The committed generated files are up to date.
 
     If this test fails, run `python -m ticketing_spec generate` and commit the result.
@@ -38,7 +38,7 @@ def test_every_file_begins_with_generator_and_digest() -> None:
         assert any(digest in first for digest in DIGESTS), name
 
 
-def test_stale_files_are_rewritten_at_home_and_refused_in_ci(
+def test_stale_files_are_rewritten_locally_and_refused_in_ci(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(generate, "outputs", cache(generate.outputs))

@@ -62,7 +62,7 @@ def spec_of(stem: str) -> Spec:
 ALL = {stem: read(stem) for stem in FILES}
 
 
-def test_no_file_is_missing_or_strange() -> None:
+def test_exactly_the_expected_vector_files_exist() -> None:
     assert {p.stem for p in VECTORS.glob("*.vec")} == set(FILES)
     assert {p.stem for p in (VECTORS / "json").glob("*.json")} == set(FILES)
 
@@ -124,7 +124,7 @@ def test_malformed_frames_are_rejected_at_their_layer(stem: str) -> None:
 
 
 @pytest.mark.parametrize("stem", [f for f in FILES if f.endswith("hashes")])
-def test_hashes_come_out(stem: str) -> None:
+def test_the_codec_reproduces_each_hash(stem: str) -> None:
     spec = spec_of(stem)
     for stanza in ALL[stem]:
         want, got = value(stanza["result"]), fields(spec, stanza)
@@ -144,7 +144,7 @@ def test_hashes_come_out(stem: str) -> None:
 @pytest.mark.parametrize(
     "stem", [f if f.startswith("v5") else pytest.param(f, marks=pytest.mark.slow) for f in FILES]
 )
-def test_json_says_the_same(stem: str) -> None:
+def test_the_json_files_match_the_vec_files(stem: str) -> None:
     document = json.loads((VECTORS / "json" / f"{stem}.json").read_text("ascii"))
     schema = json.loads((SPEC_DIR / "schema" / "vectors.schema.json").read_text())
     jsonschema.Draft202012Validator(schema).validate(document)
@@ -167,7 +167,7 @@ EDGES = {0, 1, 2**53 - 1, 2**53 + 1, 2**63, 2**64 - 1}
 
 
 @pytest.mark.parametrize("version", SPECS)
-def test_every_field_has_its_edges(version: int) -> None:
+def test_the_vectors_cover_the_boundary_values_of_every_field(version: int) -> None:
     spec = SPECS[version]
     for frame in spec.frames:
         stem = f"v{version}-{frame.direction}"

@@ -96,7 +96,9 @@ def test_a_whole_stream(parser: ModuleType, direction: str) -> None:
             assert read_field(parsed.server.greeting, name) == value
 
 
-def test_what_is_missing_is_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_the_error_says_if_node_is_not_installed(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setattr(kaitai.shutil, "which", lambda _: None)
     with pytest.raises(kaitai.ToolMissing, match="node is not installed"):
         kaitai.compile_parser(tmp_path)

@@ -45,7 +45,7 @@ def test_version_4_lacks_what_came_later() -> None:
         load_version(6)
 
 
-def test_names_that_there_are_not() -> None:
+def test_looking_up_an_unknown_name_is_an_error() -> None:
     with pytest.raises(SpecError, match="no spec is named 'v9'; choose from: ticketing, version3"):
         load_spec("v9")
     with pytest.raises(KeyError, match="no client frame is named 'grab'; choose from: hello, "):
@@ -58,7 +58,7 @@ def test_names_that_there_are_not() -> None:
         SPEC.context("x")
 
 
-def test_the_spec_covers_what_it_has_to() -> None:
+def test_the_spec_has_its_requirements_state_machines_and_error_codes() -> None:
     assert len({r.area for r in SPEC.requirements}) > 30
     assert {m.name for m in SPEC.machines} >= {"server_connection", "waiter", "ticket"}
     assert [e.code for e in SPEC.errors] == list(range(1, 13))
@@ -66,7 +66,9 @@ def test_the_spec_covers_what_it_has_to() -> None:
     assert SPEC.enum("role").name_of(9) is None
 
 
-def test_the_command_line_checks(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_the_check_command_accepts_the_spec_and_refuses_a_broken_file(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
     assert main(["check"]) == 0
     assert capsys.readouterr().out == "ticketing.toml, version3.toml: sound\n"
     broken = tmp_path / "broken.toml"

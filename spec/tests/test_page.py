@@ -43,7 +43,7 @@ def test_a_core_rule_shows_its_marks():
         assert ("by reading" in row) == rule.by_reading
 
 
-def test_every_requirement_stands_once_and_is_in_the_index() -> None:
+def test_every_requirement_appears_once_and_is_in_the_index() -> None:
     for spec in (SPEC, V3):
         for requirement in spec.requirements:
             assert TEXT.count(f'<a id="{requirement.id.lower()}">') == 1

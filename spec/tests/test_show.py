@@ -58,13 +58,17 @@ def test_a_stream_with_a_greeting(capsys: pytest.CaptureFixture[str]) -> None:
     assert "T timed_out" in out
 
 
-def test_hex_that_neither_sends_is_shown_as_both(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_unknown_op_is_shown_as_malformed_in_both_directions(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["show", "ff00"]) == 0
     out = capsys.readouterr().out
     assert out.count("malformed at layer frame: op 0xff is not one that a") == 2
 
 
-def test_names_and_what_is_no_name(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_frame_is_shown_by_name_and_an_unknown_name_is_refused(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["show", "ping"]) == 0
     assert capsys.readouterr().out.count("ping, sent by the ") == 2
     assert main(["show", "ping", "--from", "server"]) == 0

@@ -165,7 +165,7 @@ def test_fuzzing_and_deliberate_bugs_have_their_own_level(listed):
     assert listed("full", "--only=mutants") == ["mutants"]
 
 
-def test_full_meets_the_newest_release_and_a_release_needs_the_rest(listed):
+def test_full_checks_the_newest_release_and_before_release_the_older_ones(listed):
     def commits(level, name):
         (part,) = (part for part in parts_of(level) if part.name == name)
         return tuple(commit for commit in COMMITS if commit in str(part.commands))
@@ -229,7 +229,7 @@ def test_background_parts_have_their_own_room_and_a_low_priority(tmp_path):
 
 
 @pytest.mark.parametrize("file", sorted(ROOT.glob("conformance/cases/cluster/*.case")))
-def test_the_python_server_meets_each_subject_of_the_cluster_cases(file):
+def test_the_python_servers_sample_covers_each_subject_of_the_cluster_cases(file):
     cases = load_cases(file)
     assert any(matches_case(it, case.id) for case in cases for it in CLUSTER_CASES_IN_PYTHON)
 

@@ -98,7 +98,7 @@ def test_a_text_is_replaced_once():
 
 
 @pytest.mark.parametrize("source", ["a day", "a good, good day"])
-def test_a_text_that_is_not_there_once_is_stale(source):
+def test_a_patch_is_stale_unless_its_text_occurs_exactly_once(source):
     with pytest.raises(Stale, match=r"exactly once .*: 'good'"):
         mutant().patch.apply(source)
 
@@ -130,7 +130,7 @@ def test_an_unknown_mutant_does_not_start(polite):
 @pytest.mark.parametrize(
     "text", [entry() + entry(), entry(replace="good")], ids=["doubled", "changes nothing"]
 )
-def test_a_list_that_makes_no_sense_is_refused(tmp_path, text):
+def test_an_invalid_list_of_mutants_is_refused(tmp_path, text):
     path = tmp_path / "list.toml"
     path.write_text(text)
     with pytest.raises(ValueError, match=r"list\.toml"):
@@ -165,7 +165,7 @@ def test_a_crash_a_skip_or_a_time_out_catches_nothing(outcome, breaks):
         reason_of(Result("", "", "", outcome, reason="no answer came"), breaks)
 
 
-def test_shares_are_spread_and_make_up_all():
+def test_shares_interleave_and_cover_each_item_once():
     everything = list(range(25))
     assert choose(everything, (1, 1)) == everything
     assert choose(everything, (2, 10)) == [1, 11, 21]
@@ -174,7 +174,7 @@ def test_shares_are_spread_and_make_up_all():
 
 
 @pytest.mark.parametrize("text", ["0/10", "11/10", "1", "1/0", "a/b"])
-def test_a_share_that_makes_no_sense_is_refused(text, capsys):
+def test_an_invalid_share_is_refused(text, capsys):
     with pytest.raises(SystemExit):
         parse_arguments(["--mutants", "--share", text])
     assert "must be K/N" in capsys.readouterr().err

@@ -151,7 +151,9 @@ def test_nox_recovers_from_an_interruption_and_from_a_move(python, tmp_path):
     assert not (moved / "clients/c/build").exists()
 
 
-def test_an_environment_recovers_likewise(python, tmp_path, monkeypatch, capsys):
+def test_an_environment_recovers_from_a_failed_install_and_from_a_move(
+    python, tmp_path, monkeypatch, capsys
+):
     def install(work, fail=""):
         monkeypatch.setattr(environments, "WORK", work)
         monkeypatch.setenv("FAIL", fail)

@@ -17,12 +17,12 @@ THERE = Tool("shell", "tests", "sh", ("dash",))
 ABSENT = Tool("absent", "tests", "no-such-program-at-all", ("absent-one", "absent-two"))
 
 
-def test_what_is_there_is_not_installed_again() -> None:
+def test_an_installed_tool_is_not_installed_again() -> None:
     assert missing([THERE, ABSENT]) == [ABSENT]
     assert packages_of([ABSENT]) == ["absent-one", "absent-two"]
 
 
-def test_a_file_of_the_clone_is_a_probe_too() -> None:
+def test_a_tool_can_be_detected_by_a_file_in_the_clone() -> None:
     assert Tool("page", "tests", "README.md").is_there()
     assert not Tool("page", "tests", "no-such-file-at-all").is_there()
 
@@ -41,12 +41,12 @@ def test_postgresql_is_found_on_the_path_and_then_in_debians_folder(
         assert tool.is_there()
 
 
-def test_every_tool_can_be_brought() -> None:
+def test_every_tool_has_packages_or_an_install_command() -> None:
     for tool in (*TOOLS, *toolchains.MACHINE_TOOLS, *toolchains.ARM64_TOOLS):
         assert tool.packages or (tool.command and tool.needs), tool.name
 
 
-def test_without_root_the_command_is_told(
+def test_without_root_the_sudo_command_is_printed(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 1000)
