@@ -57,7 +57,7 @@ class Started:
             identity.cluster_id,
             slots == 1,
             (b"node:1",) * slots,
-            3_000,
+            failover_grace_ms=3_000,
             succession=self.store.stored_succession(),
         )
         rules = (Timing(), Windows(), SnapshotPolicy())
@@ -132,6 +132,9 @@ def test_the_rust_node_has_every_ticket_and_waiter(commit: str, name: str, tmp_p
     else:
         archive = FIXTURES / commit / f"{name}.tar.gz"
         subprocess.run(["tar", "--no-same-owner", "-xzf", archive, "-C", tmp_path], check=True)
+    if name == "conflict":
+        # This is one stopped node of three, which can't elect a leader until it is recovered.
+        assert admin(["recover", f"--data-dir={tmp_path / '0'}", "--restart-grace=0", "--yes"]) == 0
     started = [Started(path.parent) for path in sorted(tmp_path.rglob("identity"))]
     assert len(started) == (3 if name in ("cluster", "paused") else 1)
     run_until_applied(started)
