@@ -14,6 +14,7 @@ from contextlib import suppress
 from itertools import count, islice
 from struct import pack
 
+from ticketing_conformance.frame_socket import frame
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.protocol import constants_gen as c
 
@@ -26,7 +27,6 @@ from bench.soak.raw_client import (
     acquire,
     acquire_shared,
     acquire_v3,
-    frame,
     gates,
     inspect,
     long_key,
@@ -96,7 +96,7 @@ def idle_connections(victim: Victim) -> None:
             pinged += 1
     for connection in crowd:
         connection.send([PING])
-        if connection.read_frame()[0] != c.REPLY_PING:
+        if connection.expect_frame()[0] != c.REPLY_PING:
             sys.exit("the server closed an idle connection")
 
 
@@ -195,7 +195,7 @@ def _let_leases_end(attacker: Connection, victim: Victim) -> None:
     while expired < LEASES:
         # Stay connected, so that the server also has to send a notice for every expired lease.
         attacker.send([PING])
-        while attacker.read_frame()[0] == c.REPLY_DROPPED:
+        while attacker.expect_frame()[0] == c.REPLY_DROPPED:
             expired += 1
         if expired and bystander is None:
             bystander = Connection(victim.address, 2)
@@ -211,7 +211,7 @@ def _wait_behind_dead_holders(bystander: Connection) -> None:
         begun_s = time.monotonic()
         bystander.send([acquire(1, key, lease_ms=lease_ms), acquire(2, key)])
         bystander.read_token()
-        bystander.read_frame()  # The notice that the first lease has expired.
+        bystander.expect_frame()  # The notice that the first lease has expired.
         bystander.read_token()
         late_ms = 1000 * (time.monotonic() - begun_s) - lease_ms
         if late_ms > LATE_MS_MAX:
@@ -277,7 +277,7 @@ def grant_many_readers(victim: Victim) -> None:
         tokens: list[bytes] = []
         ended = 0
         while len(tokens) < READERS or (ended < READERS and not turn % 2):
-            op, body = attacker.read_frame()
+            op, body = attacker.expect_frame()
             if op == c.REPLY_GRANTED:
                 tokens.append(body[8:16])
             elif op == c.REPLY_DROPPED:
@@ -286,7 +286,7 @@ def grant_many_readers(victim: Victim) -> None:
                 sys.exit(f"a reader was not granted the key: {op} {body!r}")
         for first in range(0, READERS if turn % 2 else 0, BATCH):
             attacker.send(release(token, key) for token in tokens[first : first + BATCH])
-            if {attacker.read_frame()[0] for _ in range(BATCH)} != {c.REPLY_RELEASED}:
+            if {attacker.expect_frame()[0] for _ in range(BATCH)} != {c.REPLY_RELEASED}:
                 sys.exit("a reader's ticket was not released")
 
 

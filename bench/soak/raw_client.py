@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 import json
 import socket
 import ssl
@@ -16,6 +14,7 @@ from contextlib import suppress
 from struct import Struct, pack
 from typing import NamedTuple
 
+from ticketing_conformance.frame_socket import FrameSocket, frame, hello_body
 from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import constants_v3_gen as v3
@@ -50,41 +49,16 @@ class Refused(ConnectionError):
     """Raised if the server refuses a request or a connection because of a limit."""
 
 
-def frame(op: int, body: bytes) -> bytes:
-    """Encode a frame."""
-    return pack(">BH", op, len(body)) + body
-
-
 PING = frame(c.OP_PING, bytes(8))
 
 
-class _Stream:
-    """Sends and receives frames of either protocol version."""
+class _Stream(FrameSocket):
+    """Sends frames of any protocol version in bulk."""
 
     def __init__(self, address: tuple[str, int], tls: ssl.SSLContext | None = None) -> None:
-        self.socket = socket.create_connection(address, _TIMEOUT_S)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls is not None:
-            self.socket = tls.wrap_socket(self.socket, server_hostname=address[0])
-        self._reader = self.socket.makefile("rb")
+        super().__init__(address, _TIMEOUT_S, tls, tls_name=address[0])
         self._discarded = b""
         """The first chunk of data that `discard` has read."""
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._reader.close()
-        self.socket.close()
-
-    def _read(self, size: int) -> bytes:
-        data = self._reader.read(size)
-        if len(data) < size:
-            raise ConnectionError("the server closed the connection")
-        return data
-
-    def read_frame(self) -> tuple[int, bytes]:
-        """Read the next frame, and return its opcode and body."""
-        head = self._read(3)
-        return head[0], self._read(head[1] << 8 | head[2])
 
     def discard(self) -> threading.Thread:
         """Start a thread that discards all replies until the server closes the connection."""
@@ -112,8 +86,8 @@ class _Stream:
     def send(self, frames: Iterable[bytes]) -> None:
         """Send frames as fast as the server accepts them."""
         waiting: list[bytes] = []
-        for frame in frames:
-            waiting.append(frame)
+        for request in frames:
+            waiting.append(request)
             if len(waiting) == BATCH:
                 self.socket.sendall(b"".join(waiting))
                 waiting.clear()
@@ -132,12 +106,16 @@ class Connection(_Stream):
     ) -> None:
         """Connect to the server and complete the handshake."""
         super().__init__(address, tls)
-        greeting = self._read(c.GREETING_BYTES)
-        head = pack(">BQI16s", c.PROTOCOL_VERSION, client_id, number, bytes(16))
-        label = b"attacks;python/0".rjust(c.LABEL_BYTES_MAX, b"-")
-        proof = hmac.digest(b"", c.MAC_CONTEXT_CLIENT + greeting + head + label, hashlib.sha256)
-        self.socket.sendall(frame(c.OP_HELLO, head + proof + label))
-        op, body = self.read_frame()
+        hello = hello_body(
+            self.read_exactly(c.GREETING_BYTES),
+            secret=b"",
+            version=c.PROTOCOL_VERSION,
+            client_id=client_id,
+            connection=number,
+            label=b"attacks;python/0".rjust(c.LABEL_BYTES_MAX, b"-"),
+        )
+        self.socket.sendall(frame(c.OP_HELLO, hello))
+        op, body = self.expect_frame()
         if op != c.REPLY_WELCOME:
             self.close()
             if op == c.REPLY_ERROR and body[8] == c.ERROR_TOO_MANY_CONNECTIONS:
@@ -146,7 +124,7 @@ class Connection(_Stream):
 
     def read_token(self) -> bytes:
         """Read the next frame, which must be a grant, and return its token."""
-        op, body = self.read_frame()
+        op, body = self.expect_frame()
         if op == c.REPLY_OVERLOADED:
             raise Refused("overloaded")
         if op != c.REPLY_GRANTED:
@@ -158,7 +136,7 @@ class Connection(_Stream):
         # Unlike a ping, an inspect request is answered in order.
         self.send([*frames, inspect(b"end of the batch")])
         replies = Counter[int]()
-        while (op := self.read_frame()[0]) != c.REPLY_HOLDERS:
+        while (op := self.expect_frame()[0]) != c.REPLY_HOLDERS:
             replies[op] += 1
         return replies
 
@@ -172,7 +150,7 @@ class Connection(_Stream):
         grants = b""
         while len(grants) < BATCH * _GRANT.size:
             # A refusal is shorter than a grant, so waiting for the full size could hang.
-            grants += self._reader.read1(BATCH * _GRANT.size - len(grants)) or self._read(1)
+            grants += self.read_some(BATCH * _GRANT.size - len(grants))
             if c.REPLY_OVERLOADED in grants[:: _GRANT.size]:
                 raise Refused("overloaded")
         if set(grants[:: _GRANT.size]) != {c.REPLY_GRANTED}:
@@ -186,7 +164,7 @@ class Connection(_Stream):
         token = self.read_token()
         granted_s = time.monotonic()
         self.socket.sendall(release(token, key))
-        op, body = self.read_frame()
+        op, body = self.expect_frame()
         if op != c.REPLY_RELEASED:
             raise ConnectionError(f"not released: {op} {body!r}")
         return 1000 * (granted_s - begun_s), 1000 * (time.monotonic() - granted_s)
@@ -198,8 +176,10 @@ class ConnectionV3(_Stream):
     def __init__(self, victim: Victim) -> None:
         """Connect to the server and complete the handshake."""
         super().__init__(victim.v3_address)
-        self.socket.sendall(client_mac(b"", self._read(v3.GREETING_BYTES), victim.fingerprint))
-        if self._read(1)[0] != v3.VERDICT_ACCEPTED:
+        self.socket.sendall(
+            client_mac(b"", self.read_exactly(v3.GREETING_BYTES), victim.fingerprint)
+        )
+        if self.read_exactly(1)[0] != v3.VERDICT_ACCEPTED:
             raise ConnectionError("the server rejected the version 3 handshake")
 
 

@@ -31,7 +31,7 @@ def test_a_single_long_wait_is_a_failure() -> None:
 def test_a_version_3_attacker_reaches_the_server(mode: str) -> None:
     with serving(mode, "auto") as server, closing(ConnectionV3(victim_of(server))) as attacker:
         attacker.send([acquire_v3(1, b"a", b"b")])
-        assert attacker.read_frame()[0] == v3.REPLY_GRANTED_SET
+        assert attacker.expect_frame()[0] == v3.REPLY_GRANTED_SET
 
 
 def test_ticketingd_must_keep_up_with_the_reference() -> None:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
-import socket
 import ssl
 import struct
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from types import TracebackType
-from typing import Self
 
+from ticketing_conformance.frame_socket import FrameSocket, frame, hello_body
 from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
 
@@ -21,7 +17,7 @@ SIGN_OF_LIFE = (c.REPLY_DROPPED, bytes(8) + bytes([c.DROP_LEASE_OVER]))
 _LAST_ID = b"\xff" * 8
 
 
-class PlainClient:
+class PlainClient(FrameSocket):
     """A connection that uses protocol version 4 or 5. Sends a hello unless `hello` is False."""
 
     def __init__(
@@ -35,17 +31,8 @@ class PlainClient:
         hello: bool = True,
         version: int = c.PROTOCOL_VERSION_MIN,
     ) -> None:
+        super().__init__(where, WAIT_S, tls, tls_name="localhost")
         self._version = version
-        self._input = bytearray()
-        if isinstance(where, str):
-            self.socket = socket.socket(socket.AF_UNIX)
-            self.socket.settimeout(WAIT_S)
-            self.socket.connect(where)
-        else:
-            self.socket = socket.create_connection(where, WAIT_S)
-            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if tls is not None:
-                self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
         self.greeting = self.read(c.GREETING_BYTES)
         self._next_id = 1
         self.welcome = b""
@@ -62,11 +49,15 @@ class PlainClient:
         return self.read_frame()
 
     def send_hello(self, secret: str, label: str, client_id: int, number: int = 1) -> None:
-        head = struct.pack("!BQI16s", self._version, client_id, number, bytes(16))
-        covered = head + label.encode()
-        message = c.MAC_CONTEXT_CLIENT + self.greeting + covered
-        mac = hmac.new(secret.encode(), message, hashlib.sha256).digest()
-        self.send(c.OP_HELLO, head + mac + label.encode())
+        body = hello_body(
+            self.greeting,
+            secret=secret.encode(),
+            version=self._version,
+            client_id=client_id,
+            connection=number,
+            label=label.encode(),
+        )
+        self.send(c.OP_HELLO, body)
 
     def acquire(self, key: bytes, wait_ms: int = 0, lease_ms: int = 60_000) -> int:
         """Send an acquire request and return its id."""
@@ -89,22 +80,7 @@ class PlainClient:
 
     def send(self, op: int, body: bytes) -> None:
         """Send a frame."""
-        self.socket.sendall(struct.pack("!BH", op, len(body)) + body)
-
-    def read_frame(self) -> tuple[int, bytes]:
-        """Return the op and body of the next frame, or (0, b"") at the end of the stream."""
-        head = self.read(3)
-        if not head:
-            return 0, b""
-        return head[0], self.read(int.from_bytes(head[1:], "big"))
-
-    def read(self, count: int) -> bytes:
-        """Read `count` bytes, or fewer if the stream ends first."""
-        while len(self._input) < count and (more := self.socket.recv(1 << 16)):
-            self._input += more
-        data = bytes(self._input[:count])
-        del self._input[:count]
-        return data
+        self.socket.sendall(frame(op, body))
 
     def execute(self, requests: Iterable[bytes]) -> bytes:
         """Send requests, wait until the server has executed them, and return the replies' ops."""
@@ -124,24 +100,6 @@ class PlainClient:
         return islice(self._replies(), len(requests))
 
     def _replies(self) -> Iterator[tuple[int, bytes]]:
-        while len(head := self.read(3)) == 3:
-            if len(body := self.read(length := int.from_bytes(head[1:]))) < length:
-                break
-            if (head[0], body) != SIGN_OF_LIFE:
-                yield head[0], body
-        raise ConnectionError("the server has closed the connection")
-
-    def close(self) -> None:
-        """Close the socket."""
-        self.socket.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self.close()
+        while True:
+            if (reply := self.expect_frame()) != SIGN_OF_LIFE:
+                yield reply
