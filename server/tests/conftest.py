@@ -12,6 +12,13 @@ from ticketing_server.table.python.fast_path import FastTable
 # gRPC reads this package's environment variables when it is imported.
 import_module("ticketing_server.admin")
 pytest.register_assert_rewrite("tests.programs")
+pytest.register_assert_rewrite(
+    "tests.driver.loop_server",
+    "tests.table.command_rig",
+    "tests.table.frame_rig",
+    "tests.table.model_machine",
+    "tests.table.sharing_machine",
+)
 # Outside CI, Hypothesis would fail a test for being slow, as any test is on a busy machine.
 settings.register_profile(
     "untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow]

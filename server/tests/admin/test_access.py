@@ -70,7 +70,7 @@ async def health(channel: grpc.aio.Channel, service: str = "") -> int:
 
 
 @pytest.mark.parametrize("transport", ["tcp", "unix"])
-def test_a_secret_is_taken_and_no_other(transport: str, tmp_path: Path) -> None:
+def test_only_the_configured_secret_is_accepted(transport: str, tmp_path: Path) -> None:
     async def body(server: Serving) -> None:
         target = server.target(unix=transport == "unix")
         async with calling(target, SECRET) as caller:
@@ -179,7 +179,7 @@ def copy(path: Path, folder: Path) -> Path:
     return to
 
 
-def test_files_of_tls_that_are_none_are_refused_by_their_own_names(tmp_path: Path) -> None:
+def test_an_invalid_tls_file_is_refused_with_the_name_of_its_admin_setting(tmp_path: Path) -> None:
     path = tmp_path / "nothing.pem"
     path.write_text("nothing")
 
@@ -213,7 +213,9 @@ def test_unfinished_calls_without_the_secret_shut_nobody_out() -> None:
     run(body, {ADMIN_SECRET_ENV: SECRET})
 
 
-def test_readiness_that_changes_during_the_start_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_health_reports_readiness_that_changes_during_the_start(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     reasons = iter(["no leader is known yet"])
     monkeypatch.setattr(ServerState, "not_ready", lambda state: next(reasons, ""))
 

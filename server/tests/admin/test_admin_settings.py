@@ -90,7 +90,7 @@ def test_a_secret_is_given_once(tmp_path: Path) -> None:
     )
 
 
-def test_what_has_no_effect_is_said(tmp_path: Path) -> None:
+def test_an_admin_setting_without_effect_gets_a_warning(tmp_path: Path) -> None:
     path = tmp_path / "admin.secret"
     path.write_text(SECRET)
     warning = "--admin-secret-file has no effect, because --admin-listen and --http-listen are off"

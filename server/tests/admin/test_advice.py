@@ -57,7 +57,7 @@ def test_a_full_disk_under_the_output_is_no_bug() -> None:
     assert (done.returncode, done.stderr) == (5, said)
 
 
-def test_an_error_of_the_system_is_no_bug_and_no_taken_port(
+def test_an_os_error_is_not_reported_as_a_bug_or_a_port_in_use(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def fail(*arguments: object) -> None:

@@ -194,7 +194,7 @@ def test_a_forced_release_names_key_and_token() -> None:
     run(body)
 
 
-def test_what_memory_mode_has_not_says_so() -> None:
+def test_calls_that_memory_mode_lacks_are_refused_with_the_reason() -> None:
     async def body(server: Serving, caller: Caller) -> None:
         assert await caller.refusal("TransferLead") == (
             "FAILED_PRECONDITION",

@@ -23,7 +23,7 @@ from ticketing_server.web.site import Request
 from tests.programs.admin_tool import PYTHON_TOOL, at
 
 
-def test_a_bug_is_a_line_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unexpected_exception_is_reported_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(options: object) -> str:
         raise ZeroDivisionError("oh")
 

@@ -38,7 +38,7 @@ def test_a_call_without_or_with_another_secret_is_told_what_to_do() -> None:
     assert guard.refusal(METHOD, [bearer("")]) == guard.refusal(METHOD, metadata(NIGHT))
 
 
-def test_a_probe_needs_none_but_may_only_check() -> None:
+def test_only_the_health_check_needs_no_secret() -> None:
     guard = Guard((OPS,))
     assert guard.refusal("/grpc.health.v1.Health/Check", []) == ""
     assert guard.refusal("/grpc.health.v1.Health/Watch", []) != ""
@@ -52,7 +52,7 @@ def test_rotation_takes_effect_at_once() -> None:
     assert guard.refusal(METHOD, metadata(NIGHT)) == ""
 
 
-def test_a_certificate_names_who_has_no_secret() -> None:
+def test_a_caller_without_a_secret_is_named_by_its_certificate() -> None:
     identity = {"x509_common_name": [b"alice"]}
     assert Guard(()).caller([], identity) == "alice"
     assert Guard((OPS,)).caller(metadata(OPS), identity) == "ops"

@@ -28,7 +28,7 @@ def test_a_key_may_be_typed_as_it_is() -> None:
         ("k" * 129, "129 bytes"),
     ],
 )
-def test_a_key_that_is_none_is_refused_with_what_is_taken(text: str, reason: str) -> None:
+def test_an_invalid_key_is_refused_with_the_accepted_form(text: str, reason: str) -> None:
     with pytest.raises(ArgumentTypeError) as refused:
         parsing.KEY(text)
     assert str(refused.value) == (

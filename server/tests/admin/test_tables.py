@@ -148,7 +148,7 @@ def test_the_status_of_a_member() -> None:
     )
 
 
-def test_json_has_the_same_in_numbers_but_for_what_is_too_large() -> None:
+def test_json_uses_numbers_except_for_64_bit_ids() -> None:
     assert tables.ticket_json(TICKETS[1]) == {
         "token": "1883246337716125700",
         "keys": ["a\\x20b", "c,d\\x1b[2J", "\\xc3\\xbc"],

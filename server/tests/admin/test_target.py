@@ -74,7 +74,7 @@ def test_a_secret_leaves_this_machine_with_tls_only() -> None:
     assert target(Namespace(address="locks.example.com:5229", tls_ca=Path("ca")), env).is_tls
 
 
-def test_what_is_wrong_is_named(tmp_path: Path) -> None:
+def test_an_invalid_option_is_named_in_the_error(tmp_path: Path) -> None:
     assert refusal({}, address="localhost") == (
         "--address must be host:port, [v6]:port or unix:/path (got 'localhost': it needs a host"
         " and a port)"

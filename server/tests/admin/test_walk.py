@@ -101,7 +101,9 @@ def table() -> Table:
 
 @pytest.mark.parametrize("what", ["tickets", "waiters"])
 @pytest.mark.parametrize("limit", [1, 3, 10, 1_000])
-def test_pages_are_those_made_at_once(table: Table, what: str, limit: int) -> None:
+def test_pages_built_in_steps_equal_pages_built_at_once(
+    table: Table, what: str, limit: int
+) -> None:
     after, found = 0, []
     while True:
         page, steps = page_of(table, what, after, limit)
@@ -129,7 +131,7 @@ def test_an_empty_table_has_one_empty_page() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_what_happens_between_steps_does_no_harm(seed: int) -> None:
+def test_a_listing_survives_changes_between_its_steps(seed: int) -> None:
     draw = random.Random(seed)
     table = Table()
     requests: list[bytes] = []

@@ -104,7 +104,7 @@ def test_a_timeout_that_is_withdrawn_takes_no_memory() -> None:
 
 
 @pytest.mark.parametrize("what", ["tickets", "waiters", "readers"])
-def test_what_has_ended_takes_no_memory(what: str) -> None:
+def test_ended_tickets_and_waiters_take_no_memory(what: str) -> None:
     """Memory is freed when tickets and waiters are removed.
 
     The test removes the oldest first, as a typical workload would.

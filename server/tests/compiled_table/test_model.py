@@ -19,7 +19,8 @@ from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.image import dump
 
-from tests.table import test_lock_table_model as model
+from tests.table.model_machine import SETTINGS, Tables, feed_randomly
+from tests.table.sharing_machine import OPERATIONS, SharingTables
 from tests.table.table_pair import (
     DEFAULT_GRANTS,
     DEFAULT_WORK,
@@ -28,7 +29,6 @@ from tests.table.table_pair import (
     encoded,
     read_named_replies,
 )
-from tests.table.test_lock_table_model_sharing import OPERATIONS, SharingTables
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 
@@ -47,7 +47,7 @@ def run_of(link: Link, command: Command) -> batches.TurnRun:
     return batches.TurnRun(link, kind, encoded(command), [command])
 
 
-class WithNative(model.Tables):
+class WithNative(Tables):
     """Extends the model test so that each batch is also applied to a compiled lock table.
 
     The test always uses the default budgets, because those of the compiled table can't be changed.
@@ -98,7 +98,7 @@ class WithNative(model.Tables):
 
 @pytest.mark.parametrize("seed", range(10))
 def test_long_random_runs(seed: int) -> None:
-    model.feed_randomly(WithNative(), random.Random(seed))
+    feed_randomly(WithNative(), random.Random(seed))
 
 
 class SharingWithNative(WithNative, SharingTables):
@@ -107,8 +107,8 @@ class SharingWithNative(WithNative, SharingTables):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_long_random_runs_with_sharing(seed: int) -> None:
-    model.feed_randomly(SharingWithNative(seed), random.Random(seed), OPERATIONS)
+    feed_randomly(SharingWithNative(seed), random.Random(seed), OPERATIONS)
 
 
 TestWithNative = WithNative.TestCase
-TestWithNative.settings = model.SETTINGS
+TestWithNative.settings = SETTINGS

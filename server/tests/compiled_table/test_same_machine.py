@@ -40,8 +40,8 @@ from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
 
 from tests.compiled_table.table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
+from tests.table.sample_images import IMAGES, with_one_bit_flipped
 from tests.table.table_pair import encoded
-from tests.table.test_table_image import IMAGES, with_one_bit_flipped
 
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 pytestmark = pytest.mark.usefixtures("fast_path")
@@ -92,7 +92,9 @@ class Pair:
     def add(self, payload: bytes, kind: int = BATCH) -> list[tuple[int, bytes]]:
         """Apply a payload as the next log entry in term 1, 1 ms after the previous entry."""
         last = self.python
-        return self.apply(Entry(last.index + 1, 1, kind, last.stamp + 1_000_000, payload))
+        return self.apply(
+            Entry(last.index + 1, term=1, kind=kind, stamp=last.stamp + 1_000_000, payload=payload)
+        )
 
     def compare_costs(self, entry: Entry) -> None:
         """Check that both tables estimate the same cost for each request in a log entry."""
@@ -175,7 +177,13 @@ def test_both_expire_a_large_table_in_the_same_order() -> None:
     link = Link(1, 1, b"a client")
 
     def apply(payload: bytes, kind: int = BATCH) -> None:
-        entry = Entry(replicas[0].index + 1, 1, kind, replicas[0].stamp + 1_000_000, payload)
+        entry = Entry(
+            replicas[0].index + 1,
+            term=1,
+            kind=kind,
+            stamp=replicas[0].stamp + 1_000_000,
+            payload=payload,
+        )
         for replica in replicas:
             replica.apply(entry)
             replica.table.forget_events()
@@ -188,7 +196,7 @@ def test_both_expire_a_large_table_in_the_same_order() -> None:
     def lease(least_ms: int) -> bytes:
         return pack(">I", least_ms + draw.randrange(300))
 
-    apply(encode_noop(Limits(), 0, 0), NOOP)
+    apply(encode_noop(Limits(), failover_grace_ms=0, token_floor=0), NOOP)
     apply(encode([connect(link)]))
     tickets = [(pack(">Q", 1 + number), b"%d" % number) for number in range(count)]
     send([frame(wire.ACQUIRE, 1, bytes(4) + lease(300), key) for _, key in tickets])
@@ -206,7 +214,7 @@ def test_both_expire_a_large_table_in_the_same_order() -> None:
 def test_both_keep_a_long_queue_in_order() -> None:
     """Waiters leave, are detached and come back at all positions in the queue."""
     draw, pair = Random(1), Pair()
-    pair.add(encode_noop(Limits(), 0, 0), NOOP)
+    pair.add(encode_noop(Limits(), failover_grace_ms=0, token_floor=0), NOOP)
     for number in range(1, 6):
         link = Link(1, number, b"a client")
         pair.add(encode([connect(link)]))
@@ -244,7 +252,7 @@ def run_random_bytes(seed: int, entries: int) -> int:
     """Apply random payloads to both tables, and return how many produced a reply."""
     draw, pair, answered = Random(seed), Pair(), 0
     version = 2 - seed % 2
-    pair.add(encode_noop(Limits(), 0, 0, version), NOOP)
+    pair.add(encode_noop(Limits(), failover_grace_ms=0, token_floor=0, version=version), NOOP)
     for number in range(1, entries):
         data = b"".join(random_bytes(draw) for _ in range(draw.choice((1, 1, 3))))
         part, pongs = data[: draw.randrange(2 * len(data))], []
@@ -285,7 +293,10 @@ def test_both_do_the_same_with_the_traffic_of_the_conformance_suite() -> None:
         replies = recorded_frames(path, "down", c.GREETING_BYTES)
         token = next((reply[11:19] for reply in replies if reply[0] == c.REPLY_GRANTED), b"")
         pair = Pair()
-        pair.add(encode_noop(Limits(), 0, int.from_bytes(token, "big")), NOOP)
+        pair.add(
+            encode_noop(Limits(), failover_grace_ms=0, token_floor=int.from_bytes(token, "big")),
+            NOOP,
+        )
         for number, sent in enumerate(recorded_frames(path, "up"), 1):
             if sent[0] == c.OP_HELLO:
                 link = Link(1, number, sent[4:12])
@@ -317,15 +328,23 @@ def test_a_scan_does_not_copy_all_keys_first() -> None:
     key.
     """
     replica = Replica(CompiledTable)
-    replica.apply(Entry(1, 1, NOOP, 0, encode_noop(Limits(), 0, 0)))
+    replica.apply(
+        Entry(
+            index=1,
+            term=1,
+            kind=NOOP,
+            stamp=0,
+            payload=encode_noop(Limits(), failover_grace_ms=0, token_floor=0),
+        )
+    )
     link = Link(1, 1, b"client 1")
-    replica.apply(Entry(2, 1, BATCH, 0, encode([connect(link)])))
+    replica.apply(Entry(index=2, term=1, kind=BATCH, stamp=0, payload=encode([connect(link)])))
 
     def acquire(*keys: bytes) -> None:
         operand = pack(">II", FOREVER, 60_000)
         body = b"".join(frame(wire.ACQUIRE, replica.index, operand, key) for key in keys)
         payload = encode([frames(link, body, [])])
-        replica.apply(Entry(replica.index + 1, 1, BATCH, 0, payload))
+        replica.apply(Entry(index=replica.index + 1, term=1, kind=BATCH, stamp=0, payload=payload))
 
     acquire(*(b"%d" % number for number in range(STEP)))
     acquire(*(b"%d" % number for number in range(STEP, 2 * STEP)))

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
+import pytest
 from ticketing_server.dispatcher.interface import Output, Peer
 from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
+from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_spec import load_spec
-from ticketing_spec.codec import client_nonce, decode, encode, mac, split
+from ticketing_spec.codec import client_nonce, decode, encode, fingerprint, mac, split
+
+from tests.protocol.frames_v3 import SPEC_V3, replies, request
 
 SPEC = load_spec()
 SECRET = b"a secret for tests"
@@ -21,6 +25,9 @@ FOREVER = 0xFFFFFFFF
 FIRST_TOKEN = 1 << 40
 
 Frame = tuple[str, dict[str, Any]]
+
+defers_requests = pytest.mark.parametrize("each_table", ["python"], indirect=True)
+"""Limits a test to the Python table, because the compiled table never defers a request."""
 
 
 @dataclass(frozen=True)
@@ -193,3 +200,55 @@ def error(peered: Peered) -> tuple[int, str]:
     assert name == "error"
     assert peered.close == "linger"
     return fields["code"], bytes(fields["text"]).decode("ascii")
+
+
+class DriverV3:
+    """A dispatcher with version 3 connections. It records each connection's output."""
+
+    def __init__(self, **limits: int) -> None:
+        self.dispatcher = MemoryDispatcher(1000, {3: SessionV3, 4: Session})
+        self.now_ns = 5 * SECOND
+        self.dispatcher.configure(replace(Limits(), **limits), [Named("s", SECRET)], self.now_ns)
+        self.said: dict[int, bytes] = {}
+        self.closed: dict[int, str] = {}
+        self.deadline: int | None = None
+
+    def turn(self, *fed: tuple[int, bytes]) -> None:
+        for connection, data in fed:
+            self.dispatcher.feed(connection, data, self.now_ns)
+        outputs, self.deadline = self.dispatcher.end_turn(self.now_ns)
+        for output in outputs:
+            self.said[output.connection] = self.said.get(output.connection, b"") + output.data
+            if output.close != "no":
+                self.closed[output.connection] = output.close
+
+    def advance(self, milliseconds: int) -> None:
+        self.now_ns += milliseconds * 1_000_000
+        self.turn()
+
+    def take(self, connection: int) -> bytes:
+        return self.said.pop(connection, b"")
+
+    def replies(self, connection: int) -> list[tuple[str, dict[str, Any]]]:
+        return replies(self.take(connection))
+
+    def open_v3(self, connection: int) -> None:
+        entropy = connection.to_bytes(2, "big") * 16
+        self.dispatcher.open(connection, Peer("tcp", "127.0.0.1:9", 3), entropy, self.now_ns)
+        self.turn()
+        greeting = self.take(connection)
+        fields = {"fingerprint": fingerprint(SPEC_V3, None)}
+        self.turn((connection, mac(SPEC_V3, SECRET, greeting, fields)))
+        assert self.take(connection) == b"\x01"
+
+    def acquire(
+        self, connection: int, request_id: int, key: bytes, wait_s: int = 9, lease_s: int = 60
+    ) -> None:
+        fields = {"request_id": request_id, "wait_s": wait_s, "lease_s": lease_s}
+        self.turn((connection, request("acquire", **fields, key=key)))
+
+    def token(self, connection: int) -> int:
+        ((name, fields),) = self.replies(connection)
+        assert name == "granted"
+        token: int = fields["token"]
+        return token

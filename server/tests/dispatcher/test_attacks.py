@@ -17,6 +17,8 @@ from ticketing_server.protocol.limits import Limits
 
 from tests.dispatcher.dispatcher_driver import FOREVER, MS, Driver
 
+pytestmark = pytest.mark.usefixtures("each_table")
+
 CALLS_MAX = 40_000
 """The maximum number of function calls allowed per event loop iteration.
 

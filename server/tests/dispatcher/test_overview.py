@@ -18,7 +18,7 @@ def overview(service: Service) -> tuple[list[TicketInfo], list[WaiterInfo]]:
     return service.server.dispatcher.overview(LIMIT)
 
 
-def test_waiters_come_first_and_with_them_who_holds_their_keys() -> None:
+def test_the_overview_lists_waiters_and_the_holders_of_their_keys_first() -> None:
     with (
         ServerThread() as server,
         PlainClient(server.address, client_id=1) as holder,
@@ -39,7 +39,7 @@ def test_waiters_come_first_and_with_them_who_holds_their_keys() -> None:
         assert server.counters().longest_queue == 1
 
 
-def test_without_waiters_it_is_any_tickets() -> None:
+def test_without_waiters_the_overview_lists_any_tickets() -> None:
     with ServerThread() as server, PlainClient(server.address) as holder:
         held = {holder.hold(b"key-%d" % number) for number in range(LIMIT + 2)}
         tickets, waiters = server.call(overview)
@@ -53,7 +53,7 @@ def test_an_empty_table_is_empty() -> None:
         assert server.call(overview) == ([], [])
 
 
-def test_it_begins_with_all_who_block_a_waiter() -> None:
+def test_the_overview_begins_with_every_ticket_that_blocks_a_waiter() -> None:
     with (
         ServerThread() as server,
         ticketing.sync.connect(server.url) as client,

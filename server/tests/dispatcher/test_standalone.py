@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from ticketing_server.dispatcher.base import PART_BYTES
-from ticketing_server.dispatcher.memory import first_token
+from ticketing_server.dispatcher.memory import PART_BYTES_OF_SETS, first_token
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_spec.codec import encode
@@ -16,10 +17,13 @@ from tests.dispatcher.dispatcher_driver import (
     SECOND,
     SPEC,
     Driver,
+    defers_requests,
     finished,
     names,
     only,
 )
+
+pytestmark = pytest.mark.usefixtures("each_table")
 
 # Tickets
 
@@ -48,6 +52,7 @@ def test_extend_moves_the_ticket_and_never_shortens_it() -> None:
     assert names(adopter) == ["not_held"]
 
 
+@defers_requests
 def test_a_quiet_client_is_heard_while_others_cause_much_work() -> None:
     driver = Driver(Limits(waiters=100_000))
     quiet, *busy = (driver.connect(client) for client in range(1, 8))
@@ -117,7 +122,8 @@ def test_a_client_that_comes_back_in_a_busy_turn_misses_no_drop() -> None:
     assert names(owner) == ["welcome", "dropped"]
 
 
-def test_nobody_is_late_once_the_requests_of_a_refused_client_are_dropped() -> None:
+@defers_requests
+def test_refusing_a_client_drops_its_deferred_requests() -> None:
     driver = Driver()
     client, other = driver.connect(1), driver.connect(2)
     driver.hold(client)
@@ -289,7 +295,7 @@ def test_pages_of_state_join_without_gap() -> None:
     assert cursor is None
 
 
-def test_pages_of_one_key_have_what_concerns_it() -> None:
+def test_pages_filtered_by_key_list_only_its_tickets_and_waiters() -> None:
     driver = Driver()
     one, two = driver.connect(client=1), driver.connect(client=2)
     token = driver.hold(one, [b"a", b"b"])
@@ -314,3 +320,20 @@ def test_pages_of_one_key_have_what_concerns_it() -> None:
     for what in ("tickets", "waiters"):
         assert listed(what, 0, 5, b"nobody's") == []
     assert driver.dispatcher.key_row(b"nobody's") is None
+
+
+@pytest.mark.parametrize("each_table", ["native"], indirect=True)
+def test_the_compiled_table_reads_smaller_parts_while_a_set_waits() -> None:
+    """Expensive requests don't starve other clients.
+
+    The compiled table never defers requests. Instead, it reads input in smaller chunks while a
+    multi-key request is queued. This limits the work done in each event loop iteration.
+    """
+    driver = Driver()
+    holder, waiter = driver.connect(1), driver.connect(2)
+    driver.hold(holder)
+    assert driver.dispatcher.part_bytes(waiter.number) == PART_BYTES
+    driver.acquire(waiter, [b"k", b"l"])
+    driver.turn()
+    assert driver.dispatcher.part_bytes(waiter.number) == PART_BYTES_OF_SETS < PART_BYTES
+    assert not driver.dispatcher.late

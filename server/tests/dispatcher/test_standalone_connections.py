@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_spec.codec import encode
@@ -12,11 +13,14 @@ from tests.dispatcher.dispatcher_driver import (
     SECOND,
     SPEC,
     Driver,
+    defers_requests,
     error,
     names,
     only,
 )
 from tools.builds.environments import ROOT
+
+pytestmark = pytest.mark.usefixtures("each_table")
 
 VECTORS = ROOT / "spec" / "vectors"
 
@@ -51,7 +55,8 @@ def test_silence_closes_after_three_keepalives() -> None:
     assert error(unread)[0] == c.ERROR_IDLE_TIMEOUT
 
 
-def test_silence_of_a_client_that_is_late_means_nothing() -> None:
+@defers_requests
+def test_a_client_with_deferred_requests_is_not_closed_as_silent() -> None:
     driver = Driver()
     client = driver.connect()
     driver.hold(client, lease_ms=3_600_000)
@@ -100,7 +105,7 @@ def test_drain_sends_everyone_away() -> None:
     assert driver.dispatcher.counters().draining
 
 
-def test_nothing_is_done_after_the_last_word() -> None:
+def test_requests_after_a_bad_frame_are_ignored() -> None:
     """REQ-CLOSING-STOP, REQ-CLOSING-BADFRAME: requests after a bad frame are ignored.
 
     Requests before the bad frame are still executed.

@@ -17,6 +17,8 @@ from tests.dispatcher.dispatcher_driver import (
     names,
 )
 
+pytestmark = pytest.mark.usefixtures("each_table")
+
 # Handshake
 
 
@@ -48,7 +50,7 @@ def test_without_a_secret_the_empty_one_is_good() -> None:
     assert error(other)[1] == "mac: the client uses a secret, but this server has none"
 
 
-def test_other_version_is_told_before_the_mac() -> None:
+def test_an_unsupported_version_is_reported_before_the_mac_is_checked() -> None:
     """REQ-HELLO-VERSION: a wrong version is rejected as soon as the version byte arrives."""
     driver = Driver()
     for version in (0, 3, 6, 255):
@@ -91,7 +93,7 @@ def test_connections_over_the_limit() -> None:
 
 
 @pytest.mark.parametrize("limits", [Limits(connections=3), Limits(handshakes=3)])
-def test_strangers_over_the_limit_make_room(limits: Limits) -> None:
+def test_unauthenticated_connections_over_the_limit_are_evicted(limits: Limits) -> None:
     """REQ-HELLO-LIMIT: only unauthenticated connections are evicted to admit new ones."""
     driver = Driver(limits)
     client = driver.connect()
@@ -118,7 +120,7 @@ def test_a_crowd_gets_in_at_the_default_limits() -> None:
     assert sum(driver.dispatcher.counters().connections.values()) == len(crowd)
 
 
-def test_who_only_holds_connections_keeps_nobody_out() -> None:
+def test_idle_unauthenticated_connections_keep_no_client_out() -> None:
     """REQ-HELLO-LIMIT: attackers can't lock clients out by holding connections open.
 
     The attackers share the clients' address, as they would behind a proxy or NAT. A hundred

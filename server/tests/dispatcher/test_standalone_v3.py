@@ -2,149 +2,85 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import Any
-
+import pytest
 from ticketing_server.dispatcher.interface import Peer
-from ticketing_server.dispatcher.memory import MemoryDispatcher
-from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import SessionV3
-from ticketing_spec.codec import fingerprint, mac
 
-from tests.protocol.test_session_v3 import (
-    ENTROPY,
-    SECOND,
-    SECRET,
-    SPEC_V3,
-    Named,
-    replies,
-    request,
-)
+from tests.dispatcher.dispatcher_driver import SECOND, DriverV3
+from tests.protocol.frames_v3 import ENTROPY, request
+
+pytestmark = pytest.mark.usefixtures("each_table")
 
 
-class Bench:
-    """A test rig that runs a dispatcher on a manual clock and records each connection's output."""
-
-    def __init__(self, **limits: int) -> None:
-        self.dispatcher = MemoryDispatcher(1000, {3: SessionV3, 4: Session})
-        self.now_ns = 5 * SECOND
-        self.dispatcher.configure(replace(Limits(), **limits), [Named("s", SECRET)], self.now_ns)
-        self.said: dict[int, bytes] = {}
-        self.closed: dict[int, str] = {}
-        self.deadline: int | None = None
-
-    def turn(self, *fed: tuple[int, bytes]) -> None:
-        for connection, data in fed:
-            self.dispatcher.feed(connection, data, self.now_ns)
-        outputs, self.deadline = self.dispatcher.end_turn(self.now_ns)
-        for output in outputs:
-            self.said[output.connection] = self.said.get(output.connection, b"") + output.data
-            if output.close != "no":
-                self.closed[output.connection] = output.close
-
-    def advance(self, milliseconds: int) -> None:
-        self.now_ns += milliseconds * 1_000_000
-        self.turn()
-
-    def take(self, connection: int) -> bytes:
-        return self.said.pop(connection, b"")
-
-    def replies(self, connection: int) -> list[tuple[str, dict[str, Any]]]:
-        return replies(self.take(connection))
-
-    def open_v3(self, connection: int) -> None:
-        entropy = connection.to_bytes(2, "big") * 16
-        self.dispatcher.open(connection, Peer("tcp", "127.0.0.1:9", 3), entropy, self.now_ns)
-        self.turn()
-        greeting = self.take(connection)
-        fields = {"fingerprint": fingerprint(SPEC_V3, None)}
-        self.turn((connection, mac(SPEC_V3, SECRET, greeting, fields)))
-        assert self.take(connection) == b"\x01"
-
-    def acquire(
-        self, connection: int, request_id: int, key: bytes, wait_s: int = 9, lease_s: int = 60
-    ) -> None:
-        fields = {"request_id": request_id, "wait_s": wait_s, "lease_s": lease_s}
-        self.turn((connection, request("acquire", **fields, key=key)))
-
-    def token(self, connection: int) -> int:
-        ((name, fields),) = self.replies(connection)
-        assert name == "granted"
-        token: int = fields["token"]
-        return token
-
-
-def test_a_lease_over_tells_nobody_and_hands_on_exactly() -> None:
-    bench = Bench()
+def test_an_expired_lease_sends_no_drop_and_hands_off_at_its_deadline() -> None:
+    driver = DriverV3()
     for connection in (1, 2):
-        bench.open_v3(connection)
-        bench.acquire(connection, 1, b"k", wait_s=255, lease_s=7)
-    bench.token(1)
-    assert bench.deadline is not None
-    assert bench.deadline <= bench.now_ns + 7 * SECOND
-    bench.advance(6_999)
-    assert bench.replies(2) == []
-    bench.advance(1)
-    bench.token(2)
-    assert bench.take(1) == b""
+        driver.open_v3(connection)
+        driver.acquire(connection, 1, b"k", wait_s=255, lease_s=7)
+    driver.token(1)
+    assert driver.deadline is not None
+    assert driver.deadline <= driver.now_ns + 7 * SECOND
+    driver.advance(6_999)
+    assert driver.replies(2) == []
+    driver.advance(1)
+    driver.token(2)
+    assert driver.take(1) == b""
 
 
 def test_a_wait_ends_exactly() -> None:
-    bench = Bench()
-    bench.open_v3(1)
-    bench.acquire(1, 1, b"k")
-    bench.token(1)
-    bench.acquire(1, 2, b"k", wait_s=3)
-    bench.advance(2_999)
-    assert bench.replies(1) == []
-    bench.advance(1)
-    assert bench.replies(1) == [("timed_out", {"request_id": 2})]
+    driver = DriverV3()
+    driver.open_v3(1)
+    driver.acquire(1, 1, b"k")
+    driver.token(1)
+    driver.acquire(1, 2, b"k", wait_s=3)
+    driver.advance(2_999)
+    assert driver.replies(1) == []
+    driver.advance(1)
+    assert driver.replies(1) == [("timed_out", {"request_id": 2})]
 
 
 def test_waiters_leave_and_tickets_stay_when_the_connection_ends() -> None:
-    bench = Bench()
+    driver = DriverV3()
     for connection in (1, 2, 3):
-        bench.open_v3(connection)
-        bench.acquire(connection, 1, b"k", wait_s=255, lease_s=60)
-    token = bench.token(1)
-    bench.dispatcher.close(2)
-    bench.turn()
-    assert bench.dispatcher.counters().waiters_detached == 0
-    bench.dispatcher.close(1)
-    bench.turn()
-    assert bench.replies(3) == []
-    bench.turn((3, request("release", request_id=2, token=token, key=b"k")))
-    assert [name for name, _ in bench.replies(3)] == ["released", "granted"]
+        driver.open_v3(connection)
+        driver.acquire(connection, 1, b"k", wait_s=255, lease_s=60)
+    token = driver.token(1)
+    driver.dispatcher.close(2)
+    driver.turn()
+    assert driver.dispatcher.counters().waiters_detached == 0
+    driver.dispatcher.close(1)
+    driver.turn()
+    assert driver.replies(3) == []
+    driver.turn((3, request("release", request_id=2, token=token, key=b"k")))
+    assert [name for name, _ in driver.replies(3)] == ["released", "granted"]
 
 
 def test_a_wrong_answer_waits_and_closes() -> None:
-    bench = Bench()
-    bench.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, bench.now_ns)
-    bench.turn()
-    assert len(bench.take(1)) == 28
-    bench.turn((1, bytes(32)))
-    bench.advance(99)
-    assert bench.take(1) == b""
-    bench.advance(201)
-    assert bench.take(1) == b"\x00"
-    assert 1 in bench.closed
+    driver = DriverV3()
+    driver.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, driver.now_ns)
+    driver.turn()
+    assert len(driver.take(1)) == 28
+    driver.turn((1, bytes(32)))
+    driver.advance(99)
+    assert driver.take(1) == b""
+    driver.advance(201)
+    assert driver.take(1) == b"\x00"
+    assert 1 in driver.closed
 
 
 def test_the_handshake_timeout_is_a_bare_close() -> None:
-    bench = Bench()
-    bench.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, bench.now_ns)
-    bench.turn()
-    bench.take(1)
-    bench.advance(4_999)
-    assert 1 not in bench.closed
-    bench.advance(1)
-    assert 1 in bench.closed
-    assert bench.take(1) == b""
+    driver = DriverV3()
+    driver.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, driver.now_ns)
+    driver.turn()
+    driver.take(1)
+    driver.advance(4_999)
+    assert 1 not in driver.closed
+    driver.advance(1)
+    assert 1 in driver.closed
+    assert driver.take(1) == b""
 
 
 def test_silence_closes_nobody() -> None:
-    bench = Bench(keepalive_s=1)
-    bench.open_v3(1)
-    bench.advance(3_600_000)
-    assert bench.closed == {}
+    driver = DriverV3(keepalive_s=1)
+    driver.open_v3(1)
+    driver.advance(3_600_000)
+    assert driver.closed == {}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 
@@ -13,6 +14,8 @@ from tests.dispatcher.dispatcher_driver import (
     names,
     only,
 )
+
+pytestmark = pytest.mark.usefixtures("each_table")
 
 # Time
 
@@ -60,7 +63,7 @@ def test_wait_is_over_at_its_deadline() -> None:
     assert only(waiter) == ("timed_out", {"request_id": number})
 
 
-def test_what_is_due_precedes_what_was_read() -> None:
+def test_deadlines_are_handled_before_the_requests_of_the_same_turn() -> None:
     """The dispatcher handles expired leases first, then wait timeouts, and then new requests.
 
     Covers REQ-TIME-DUE and REQ-TIME-ORDER.

@@ -23,7 +23,7 @@ from tests.plain_client import PlainClient
 
 
 @pytest.mark.parametrize("runner", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
-def test_who_came_last_is_greeted_first_and_who_has_left_costs_nothing(runner: object) -> None:
+def test_the_newest_connection_is_greeted_first_and_closed_ones_are_skipped(runner: object) -> None:
     """The newest connections are greeted first, and closed ones are skipped.
 
     If an overloaded server greeted the oldest first, every client would time out and retry before
@@ -124,7 +124,7 @@ def test_reading_may_stop_or_go_on_before_a_transport_exists(
 
 
 @pytest.mark.parametrize("runner", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
-def test_a_server_that_stops_closes_who_has_no_transport_yet(runner: object) -> None:
+def test_a_stopping_server_closes_connections_that_have_no_transport_yet(runner: object) -> None:
     async def body() -> None:
         server = Server(Settings(listen=(Address("127.0.0.1", 0),)))
         await server.start()
@@ -142,7 +142,7 @@ def test_a_server_that_stops_closes_who_has_no_transport_yet(runner: object) -> 
     runner(body())  # type: ignore[operator]
 
 
-def test_what_a_turn_has_no_time_for_is_taken_in_the_next_ones(
+def test_input_beyond_the_budget_of_a_turn_is_handled_in_later_turns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("ticketing_server.driver.clients.listener.TURN_NS", 0)
@@ -156,7 +156,7 @@ def test_what_a_turn_has_no_time_for_is_taken_in_the_next_ones(
         assert server.counters().tickets == len(clients)
 
 
-def test_a_crowd_draws_any_but_the_newest() -> None:
+def test_eviction_picks_any_connection_but_the_newest() -> None:
     crowd: Crowd[int] = Crowd()
     for member in range(10):
         crowd.add(member)

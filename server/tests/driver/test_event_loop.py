@@ -11,7 +11,7 @@ from ticketing_server.settings.load import SettingsError
 from ticketing_server.settings.table import Settings
 
 
-def test_asyncio_is_asyncio() -> None:
+def test_choosing_asyncio_gives_the_standard_loop() -> None:
     assert loop_factory(Settings(loop="asyncio")) is asyncio.new_event_loop
 
 

@@ -8,14 +8,13 @@ import os
 import socket
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-import uvloop
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.driver.clients.sockets import BindError
 from ticketing_server.driver.clock import clock_ns
@@ -24,104 +23,11 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.secrets import Secret
 from ticketing_server.settings.table import Settings
-from ticketing_server.table.reports import Event
 from ticketing_server.testing import make_certificates
-from ticketing_spec import load_spec
-from ticketing_spec.codec import client_nonce, decode, encode, mac
+from ticketing_spec.codec import encode
 
+from tests.driver.loop_server import LOCAL, SPEC, Client, Serving, connect
 from tests.patience import WAIT_S as PATIENCE_S
-
-SPEC = load_spec()
-LOCAL = (Address("127.0.0.1", 0),)
-"""How long a test waits for an expected event, allowing for a busy machine."""
-
-Body = Callable[[], Coroutine[Any, Any, None]]
-RUNNERS: dict[str, Callable[[Coroutine[Any, Any, None]], None]] = {
-    "asyncio": asyncio.run,
-    "uvloop": uvloop.run,
-}
-
-
-@pytest.fixture(params=sorted(RUNNERS))
-def run(request: pytest.FixtureRequest) -> Callable[[Awaitable[None]], None]:
-    """Return a function that runs a coroutine on the loop under test, with a timeout."""
-
-    def run(body: Awaitable[None]) -> None:
-        async def bounded() -> None:
-            await asyncio.wait_for(body, 3 * PATIENCE_S)
-
-        RUNNERS[request.param](bounded())
-
-    return run
-
-
-class Serving:
-    """Runs a server for the duration of a `with` block and records its events."""
-
-    def __init__(self, settings: Settings | None = None, tls: ssl.SSLContext | None = None) -> None:
-        self.events: list[Event] = []
-        self.server = Server(
-            settings or Settings(listen=LOCAL), tls=tls, on_event=self.events.append
-        )
-
-    async def __aenter__(self) -> Serving:
-        await self.server.start()
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.server.stop()
-
-    @property
-    def port(self) -> int:
-        return self.server.addresses[0].port
-
-
-@dataclass
-class Client:
-    """A raw client that uses protocol version 4."""
-
-    reader: asyncio.StreamReader
-    writer: asyncio.StreamWriter
-    greeting: bytes = b""
-
-    async def frame(self) -> tuple[str, dict[str, Any]]:
-        head = await asyncio.wait_for(self.reader.readexactly(3), PATIENCE_S)
-        body = await self.reader.readexactly(head[1] << 8 | head[2])
-        return decode(SPEC, "server", head + body)
-
-    async def hello(self, client: int = 1, secret: bytes = b"") -> tuple[str, dict[str, Any]]:
-        self.greeting = await asyncio.wait_for(self.reader.readexactly(26), PATIENCE_S)
-        fields = {
-            "version": 4,
-            "client_id": client,
-            "connection": 1,
-            "client_nonce": client_nonce(SPEC, bytes(16), 1),
-            "label": b"test;python/1",
-        }
-        fields["mac"] = mac(SPEC, secret, self.greeting, fields)
-        self.writer.write(encode(SPEC, "client", "hello", fields))
-        return await self.frame()
-
-    async def ask(self, name: str, **fields: Any) -> tuple[str, dict[str, Any]]:
-        self.writer.write(encode(SPEC, "client", name, fields))
-        return await self.frame()
-
-    async def lock(self, key: bytes = b"k", lease_ms: int = 30_000) -> int:
-        name, fields = await self.ask(
-            "acquire", request_id=1, wait_ms=0, lease_ms=lease_ms, key=key
-        )
-        assert name == "granted"
-        return int(fields["token"])
-
-    async def rest(self) -> bytes:
-        return await asyncio.wait_for(self.reader.read(), PATIENCE_S)
-
-
-async def connect(serving: Serving, client: int = 1, **options: Any) -> Client:
-    """Connect over TCP and complete the handshake."""
-    connected = Client(*await asyncio.open_connection("127.0.0.1", serving.port, **options))
-    assert (await connected.hello(client))[0] == "welcome"
-    return connected
 
 
 def test_clients_are_read_only_while_the_dispatcher_takes_more(
@@ -151,7 +57,7 @@ def test_clients_are_read_only_while_the_dispatcher_takes_more(
     run(body())
 
 
-def test_a_client_that_is_late_is_not_read_however_little_it_sends(
+def test_a_client_with_deferred_requests_is_not_read_however_little_it_sends(
     run: Callable[[Awaitable[None]], None],
 ) -> None:
     """The server stops reading from a client that has a backlog of requests.
@@ -445,7 +351,7 @@ def test_accepting_pauses_without_descriptors_and_goes_on(
     run(body())
 
 
-def test_what_cannot_be_bound_is_named(
+def test_an_address_that_cannot_be_bound_is_named(
     run: Callable[[Awaitable[None]], None], tmp_path: Path
 ) -> None:
     async def body() -> None:

@@ -138,7 +138,7 @@ class TestRate:
         log.event(0.0, "warning", "lease_over", {})
         assert " lease_over" in lines[-1]
 
-    def test_an_allowance_comes_back_and_not_beyond_its_size(self) -> None:
+    def test_the_rate_limit_refills_only_up_to_its_burst_size(self) -> None:
         log, lines = make_log()
         for now_s in (0.0, 1_000_000.0):
             for _ in range(BURST_LINES * 2):
@@ -153,7 +153,7 @@ class TestDispatcherEvents:
         log_dispatcher_event(log, Event("lease_over", fields), 0.0)
         assert lines[0].endswith(" warning lease_over keys=a\\x0a held_s=1.500: no way\n")
 
-    def test_what_comes_and_goes_is_for_debugging_only(self) -> None:
+    def test_a_new_connection_is_not_logged_at_the_default_level(self) -> None:
         log, lines = make_log()
         log_dispatcher_event(log, Event("connected", {"peer": "p"}), 0.0)
         assert lines == []

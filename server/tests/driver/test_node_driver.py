@@ -30,9 +30,9 @@ from ticketing_server.web.health import health
 from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import back_up
-from tests.programs.cluster.test_snapshot_transfers import SPOILS, stored_snapshot
 from tests.programs.durable_servers import answer
 from tests.programs.servers import ADMIN, node_settings
+from tests.programs.snapshot_damage import EACH_DAMAGE, stored_snapshot
 
 
 def break_turns(service: Service) -> None:
@@ -59,7 +59,7 @@ def test_a_node_that_fails_says_nothing_more_and_ends(tmp_path: Path) -> None:
 
 
 @pytest.fixture
-def _made_beside(monkeypatch: pytest.MonkeyPatch) -> None:
+def _always_use_snapshot_process(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the helper process even for small snapshots."""
     policy = SnapshotPolicy(copy_cost=-1)
     monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
@@ -83,7 +83,7 @@ def test_a_small_snapshot_takes_no_process(tmp_path: Path, monkeypatch: pytest.M
         eventually(lambda: sum(driver.snapshots.counts), "it is counted")
 
 
-@pytest.mark.usefixtures("_made_beside")
+@pytest.mark.usefixtures("_always_use_snapshot_process")
 @pytest.mark.parametrize("error", [SnapshotFailed("no memory"), RuntimeError("no memory")])
 def test_a_snapshot_that_fails_is_told_and_tried_again(
     error: Exception, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -113,7 +113,7 @@ def test_a_snapshot_that_fails_is_told_and_tried_again(
         eventually(lambda: any(tmp_path.glob("snapshot-*")), "the snapshot is kept")
 
 
-@pytest.mark.usefixtures("_made_beside")
+@pytest.mark.usefixtures("_always_use_snapshot_process")
 def test_a_snapshot_has_all_that_was_applied_when_it_was_asked_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -219,7 +219,7 @@ def test_a_backup_takes_the_leaders_snapshot_that_has_cancelled_its_own(
         def install(_: Service) -> None:
             with monkeypatch.context() as patch:
                 patch.setattr(driver, "_writer", None)
-                snapshot = Snapshot(1_000, 2, 0, Configuration())
+                snapshot = Snapshot(index=1_000, term=2, stamp=0, configuration=Configuration())
                 driver.save(Save(number=1, hard_state=None, snapshot=snapshot, entries=()), b"file")
 
         server.call(install)
@@ -275,7 +275,7 @@ def test_a_node_warns_when_a_clock_jumps_away_from_its_own(
         eventually(lambda: "behind this node's" in str(second.log_lines), "slot 1 warns")
 
 
-@SPOILS
+@EACH_DAMAGE
 @pytest.mark.parametrize("needs_a_process", [False, True])
 def test_a_backup_is_whole_although_the_stored_file_is_bad(
     spoil: Callable[[Path], None],

@@ -35,7 +35,9 @@ class TestFileLimit:
         needed = service.files_needed(Limits(connections=100))
         assert done.stdout == f"{needed} \n"
 
-    def test_says_so_where_it_can_t_be(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def test_warns_if_the_limit_cannot_be_raised_enough(
+        self, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
         def refuse(which: int, limits: tuple[int, int]) -> None:
             if max(limits) > 1_024:
                 raise ValueError("not allowed")
@@ -47,7 +49,7 @@ class TestFileLimit:
         assert "the system allows only 1024: raise LimitNOFILE" in text
 
 
-def test_what_a_full_collection_finds_alive_is_not_looked_at_again() -> None:
+def test_objects_that_survive_a_full_garbage_collection_are_frozen() -> None:
     try:
         service.freeze_survivors("stop", {"generation": 1})
         service.freeze_survivors("start", {"generation": 2})
@@ -58,7 +60,7 @@ def test_what_a_full_collection_finds_alive_is_not_looked_at_again() -> None:
         gc.unfreeze()
 
 
-def test_only_a_loop_that_leaves_no_cycles_is_trusted_with_that() -> None:
+def test_objects_are_frozen_only_on_a_loop_that_leaves_no_cycles() -> None:
     for make, trusted in ((asyncio.new_event_loop, False), (uvloop.new_event_loop, True)):
         loop = make()
         try:

@@ -22,9 +22,7 @@ from ticketing_server.settings.table import Settings
 from ticketing_server.testing import make_certificates
 
 from tests.dispatcher.dispatcher_driver import MS, SECOND, Driver, Peered
-from tests.driver.test_listener import LOCAL, Client, Serving, connect, run
-
-__all__ = ["run"]
+from tests.driver.loop_server import LOCAL, Client, Serving, connect
 
 Run = Callable[[Awaitable[None]], None]
 STALL_NS = 100 * SECOND

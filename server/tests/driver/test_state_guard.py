@@ -63,7 +63,7 @@ def test_a_state_that_may_be_half_changed_serves_nobody(
 
 
 @pytest.mark.parametrize("mode", MODES)
-def test_what_fails_while_it_reads_or_beside_the_state_ends_nothing(
+def test_an_exception_that_cannot_have_changed_the_state_does_not_stop_the_server(
     mode: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for method in ("counters", "key_row"):
@@ -79,7 +79,7 @@ def test_what_fails_while_it_reads_or_beside_the_state_ends_nothing(
         client.hold(b"key")
 
 
-def test_a_failure_is_told_even_if_its_caller_keeps_it_to_itself() -> None:
+def test_a_failure_is_reported_even_if_its_caller_swallows_the_exception() -> None:
     class Dispatcher:
         def change(self, by: int) -> int:
             return 1 // by

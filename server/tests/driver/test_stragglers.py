@@ -10,7 +10,7 @@ from ticketing_server.driver.clients.listener import Server
 from ticketing_server.settings.table import Settings
 from ticketing_spec.codec import encode
 
-from tests.driver.test_listener import LOCAL, RUNNERS, SPEC, Serving, connect
+from tests.driver.loop_server import LOCAL, RUNNERS, SPEC, Serving, connect
 
 PING = encode(SPEC, "client", "ping", {"echo": 1})
 

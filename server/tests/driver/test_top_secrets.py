@@ -13,16 +13,20 @@ from ticketing_server.driver.logger import Logger
 from ticketing_server.testing import ServerThread
 
 from tests.plain_client import PlainClient
-from tests.programs.clients.test_teams import WAIT_MS, B, files, wait_for
+from tests.programs.clients.teams import WAIT_MS, add_waiters, write_team_files
+from tests.programs.secret_files import B
 
 
 @pytest.mark.parametrize("resource", ["held_keys", "waiters", "waiters_per_key"])
 def test_a_count_is_made_in_steps(resource: str, tmp_path: Path) -> None:
     count = 3_000
-    with ServerThread(**files(tmp_path)) as server, PlainClient(server.address, B) as client:
+    with (
+        ServerThread(**write_team_files(tmp_path)) as server,
+        PlainClient(server.address, B) as client,
+    ):
         for number in range(count):
             client.hold(b"b/%d" % number, WAIT_MS)
-        wait_for(client, b"b/0", count)
+        add_waiters(client, b"b/0", count)
         *steps, usage = server.call(lambda service: list(service.server.dispatcher.usage(resource)))
     assert usage == ("b", count)
     assert len(steps) >= 2

@@ -84,7 +84,20 @@ def test_the_frames_that_the_connection_handles(monkeypatch: pytest.MonkeyPatch)
     peers, control, bulk = Mock(), Mock(), Mock(paused=False)
     peers.wall_ms.return_value = now_ms
     control.transport.get_write_buffer_size.return_value = 0
-    control.hello = Hello(0, 0, b"", SENDER, 0, 0, 3, True, b"", b"", (1, 1), extras=CardExtras())
+    control.hello = Hello(
+        channel=0,
+        pair=0,
+        nonce=b"",
+        node_id=SENDER,
+        run=0,
+        slot=0,
+        slots=3,
+        is_empty=True,
+        cluster_id=b"",
+        client_address=b"",
+        table_versions=(1, 1),
+        extras=CardExtras(),
+    )
     pair = Pair(peers, control, bulk)
     pair.send_identity(**body_of("identity"))
     pair.measure(echo["to_majority_ns"])
@@ -104,7 +117,20 @@ def test_the_frames_that_the_connection_handles(monkeypatch: pytest.MonkeyPatch)
 def test_only_a_peer_with_the_same_kind_of_checksum_gets_it(kind: int | None) -> None:
     peers, control, body = Mock(), Mock(), body_of("applied")
     peers.host.applied.return_value = (body["index"], body["checksum"])
-    control.hello = Hello(0, 0, b"", SENDER, 0, 0, 3, True, b"", b"", (1, 1), checksum_kind=kind)
+    control.hello = Hello(
+        channel=0,
+        pair=0,
+        nonce=b"",
+        node_id=SENDER,
+        run=0,
+        slot=0,
+        slots=3,
+        is_empty=True,
+        cluster_id=b"",
+        client_address=b"",
+        table_versions=(1, 1),
+        checksum_kind=kind,
+    )
     pair = Pair(peers, control, Mock())
     pair.measure(0)
     written = b"".join(call.args[0] for call in control.write.call_args_list)

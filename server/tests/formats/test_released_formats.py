@@ -35,7 +35,7 @@ DIRECTORIES = [
 SPEC = load_spec()
 
 
-def whole(layout: str, data: bytes) -> Values:
+def decode_losslessly(layout: str, data: bytes) -> Values:
     fields = codec.decode(FORMATS, layout, data)
     assert codec.encode(FORMATS, layout, fields) == data
     return fields
@@ -48,7 +48,7 @@ def expected(commit: str, name: str) -> Values:
 
 @pytest.mark.parametrize("commit", TABLE_VERSIONS)
 def test_a_backup_has_what_the_release_listed(commit: str) -> None:
-    backup = whole("snapshot", (FIXTURES / commit / "backup").read_bytes())
+    backup = decode_losslessly("snapshot", (FIXTURES / commit / "backup").read_bytes())
     image, listed = backup["body"]["replica"]["image"], expected(commit, "backup")
     assert image["table_version"] == TABLE_VERSIONS[commit]
     assert image["table"]["last_token"] == listed["last_token"]
@@ -86,7 +86,7 @@ def test_a_directory_is_read_whole(commit: str, name: str, folder: str, tmp_path
     for file, data in files.items():
         (tmp_path / file).write_bytes(data)
 
-    identity = whole("identity", files.pop("identity"))
+    identity = decode_losslessly("identity", files.pop("identity"))
     segment = log.decode_segment(FORMATS, files.pop("wal-000000000001"))
     assert segment["log_id"] == identity["log_id"]
     assert segment["groups"][0]["chain"] == identity["log_id"] & 0xFFFFFFFF
@@ -94,12 +94,12 @@ def test_a_directory_is_read_whole(commit: str, name: str, folder: str, tmp_path
     *_, mark = (it["body"] for it in records if it["type"] in ("mark", "install"))
     data = files.pop(f"snapshot-{mark['index']:020d}-{mark['file_crc']:08x}")
     assert (len(data), crc32(data)) == (mark["file_bytes"], mark["file_crc"])
-    assert whole("snapshot", data)["header"].items() <= mark.items()
+    assert decode_losslessly("snapshot", data)["header"].items() <= mark.items()
     assert mark["cluster_id"] == identity["cluster_id"]
     succession = None
     if name == "recovered":
-        stored = whole("replaced", files.pop("replaced"))["succession"]
-        old = whole("identity", files_in(commit, "cluster", folder)["identity"])
+        stored = decode_losslessly("replaced", files.pop("replaced"))["succession"]
+        old = decode_losslessly("identity", files_in(commit, "cluster", folder)["identity"])
         assert stored["cluster_id"] == identity["cluster_id"]
         assert [*stored["ousted"], *stored["pending"]] == [old["cluster_id"]]
         succession = values.succession(stored)

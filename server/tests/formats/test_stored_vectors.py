@@ -125,7 +125,7 @@ def test_noop() -> None:
     limits = Limits(**{name: fields[name] for name in asdict(Limits()) if name in fields})
     rest = (fields["failover_grace_ms"], fields["token_floor"], fields["table_version"])
     assert entries.encode_noop(limits, *rest) == data
-    assert entries.decode_noop(data, 4).term == Term(4, limits, *rest)
+    assert entries.decode_noop(data, number=4).term == Term(4, limits, *rest)
 
 
 def test_batch() -> None:
@@ -206,9 +206,9 @@ def test_the_image_and_checksum_after_the_vectors_entries(table_type: type[Table
     noop, settings = VECTORS["noop/typical"]
     runs = VECTORS["batch/every-run"][1]["runs"]
     replica, replies = Replica(table_type), Replies()
-    replica.apply(Entry(1, 4, NOOP, 7, noop))
+    replica.apply(Entry(index=1, term=4, kind=NOOP, stamp=7, payload=noop))
     batch = codec.encode(FORMATS, "batch", {"runs": runs[:4]})
-    replica.apply(Entry(2, 4, BATCH, 9, batch), replies=replies)
+    replica.apply(Entry(index=2, term=4, kind=BATCH, stamp=9, payload=batch), replies=replies)
     found = codec.decode(FORMATS, "replica", replica.dump())
     assert [number for number, _ in replies] == [6, 7]
     summed = b"".join(as_id(number) + len(it).to_bytes(4, "big") + it for number, it in replies)

@@ -15,7 +15,7 @@ A real fuzzing run uses them all.
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_known_inputs_are_taken(name: str) -> None:
+def test_every_target_passes_its_known_inputs(name: str) -> None:
     target = TARGETS[name]
     seeds = list(target.seeds())
     assert len(seeds) > 5
@@ -27,7 +27,7 @@ def test_every_regression_has_its_target() -> None:
     assert {path.name for path in REGRESSIONS.iterdir() if path.is_dir()} <= set(TARGETS)
 
 
-def test_any_bytes_are_steps() -> None:
+def test_any_bytes_decode_to_a_list_of_steps() -> None:
     steps = [(1, b"one"), (200, b""), (3, bytes(300))]
     assert list(unpack(pack(*steps))) == steps
     assert list(unpack(b"\x07\xff\xffcut")) == [(7, b"cut")]

@@ -45,7 +45,7 @@ def banner_of(server: ServerProcess) -> dict[str, str]:
     return dict(re.findall(r"^  (\S.{9}) (.*)$", server.log, re.MULTILINE))
 
 
-def hiding(module: str) -> list[str]:
+def command_without(module: str) -> list[str]:
     """Return a command that starts the server as if `module` weren't installed."""
     code = "from ticketing_server.cli import main; sys.exit(main())"
     return [sys.executable, "-c", f"import sys; sys.modules[{module!r}] = None; {code}"]
@@ -70,7 +70,7 @@ def test_the_hint_of_an_error_runs(name: str, wrong: str, more: str, tmp_path: P
 @pytest.mark.parametrize("hidden", ["nothing", "ticketing"])
 def test_the_banner_takes_a_lock_with_or_without_the_client(hidden: str, tmp_path: Path) -> None:
     server = ServerProcess(env=BARE)
-    server.program = hiding(hidden)
+    server.program = command_without(hidden)
     with server:
         line = banner_of(server)["try it    "]
         assert line.count("PYTHONPATH=") == (hidden == "ticketing" or not find_spec("ticketing"))
@@ -104,7 +104,7 @@ def test_the_hints_of_the_admin_command_reach_the_same_server(tmp_path: Path) ->
 
 def test_without_the_compiled_table_the_banner_says_how_to_build_it() -> None:
     server = ServerProcess()
-    server.program = hiding("ticketing_engine")
+    server.program = command_without("ticketing_engine")
     with server:
         (command,) = HINT.findall(banner_of(server)["engine    "])
     *pip, source = shlex.split(command.rpartition(" && ")[2])

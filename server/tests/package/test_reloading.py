@@ -13,16 +13,15 @@ from ticketing_server import reloading
 from ticketing_server.settings.secrets import read_secret_file
 from ticketing_server.testing import ServerThread, make_certificates
 
-from tests.programs.clients.test_restricted_secrets import OPS, is_let_in, write
+from tests.programs.secret_files import NEW, OLD, OPS, is_let_in, replace_file, write_files
 from tests.programs.servers import node_settings
-from tests.programs.settings.test_reloading import NEW, OLD, replace
 
 
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(reloading, "POLL_S", 0.02)
     made = tmp_path / "secrets"
-    replace(made, f"{OLD}\n")
+    replace_file(made, f"{OLD}\n")
     return made
 
 
@@ -53,7 +52,7 @@ def test_a_broken_file_is_reported_until_it_is_repaired(
         texts[f"{prefix}tls_cert"] = pem.server_cert.read_text()
         texts[f"{prefix}tls_key"] = pem.server_key.read_text()
     for name, text in texts.items():
-        replace(path.with_name(name), text)
+        replace_file(path.with_name(name), text)
     with ServerThread(
         **node_settings(path.parent)[0],
         admin_listen="127.0.0.1:0",
@@ -61,10 +60,10 @@ def test_a_broken_file_is_reported_until_it_is_repaired(
         **{name: str(path.with_name(name)) for name in texts},
     ) as server:
         assert failing() == []
-        replace(path.with_name(setting), "")
+        replace_file(path.with_name(setting), "")
         eventually(lambda: "".join(server.log_lines).count("reload_failed") >= 3, "reminders")
         assert failing() == [label]
-        replace(path.with_name(setting), texts[setting])
+        replace_file(path.with_name(setting), texts[setting])
         eventually(lambda: "info reloaded" in str(server.log_lines), "the repair")
         assert failing() == []
 
@@ -96,9 +95,9 @@ def test_a_pipe_is_not_read_again(tmp_path: Path) -> None:
 def test_a_team_added_to_a_file_that_serves_two_settings_is_no_administrator(
     tmp_path: Path,
 ) -> None:
-    flags = write(tmp_path, secret_file=f"ops {OPS}\n", access_file="ops *\n")
+    flags = write_files(tmp_path, secret_file=f"ops {OPS}\n", access_file="ops *\n")
     with ServerThread(admin_secret_file=flags["secret_file"], **flags) as server:
-        write(tmp_path, secret_file=f"ops {OPS}\nnew {NEW}\n")
+        write_files(tmp_path, secret_file=f"ops {OPS}\nnew {NEW}\n")
         # The files are polled independently, so either setting may see the change first.
         server.call(lambda service: service._watched.reverse())
         server.reload()

@@ -166,7 +166,7 @@ class TestFixtures:
 
 
 class TestLogOfARunningServer:
-    def test_what_an_operator_acts_on_and_no_secret(self) -> None:
+    def test_logs_the_events_that_need_an_operator_and_no_secret(self) -> None:
         with ServerThread(SECRET) as server:
             with PlainClient(server.address, hello=False) as stranger:
                 assert stranger.say_hello("wrong-wrong-wrong", "stranger", 9)[0] == c.REPLY_ERROR
@@ -242,7 +242,7 @@ class TestMetricsOfARunningServer:
                 "a blocked event loop was to show",
             )
 
-    def test_looking_does_not_keep_the_server_alive(self) -> None:
+    def test_reading_metrics_does_not_keep_the_server_thread_alive(self) -> None:
         with ServerThread() as server:
             metric(server, "ticketing_tickets")
         gc.collect()

@@ -15,7 +15,19 @@ def verdicts(*answers: tuple[str, int, int]) -> list[bool]:
     copies = Copies()
     return [
         copies.answered(
-            Hello(CONTROL, 0, b"", ord(name[0]), int(name[1:]), 0, 3, False, b"", b"", (1, 1)),
+            Hello(
+                channel=CONTROL,
+                pair=0,
+                nonce=b"",
+                node_id=ord(name[0]),
+                run=int(name[1:]),
+                slot=0,
+                slots=3,
+                is_empty=False,
+                cluster_id=b"",
+                client_address=b"",
+                table_versions=(1, 1),
+            ),
             asked_ns,
             now_ns,
         )

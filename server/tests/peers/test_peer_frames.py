@@ -75,11 +75,17 @@ def test_messages_come_out_as_they_went_in(sent: list[frames.PeerMessage], step:
 def test_the_begin_of_a_snapshot_comes_out_as_it_went_in() -> None:
     for configuration in (
         Configuration(),
-        Configuration(b"0123456789abcdef", ((0, 5), (2, 2**64 - 1)), 3),
+        Configuration(b"0123456789abcdef", ((0, 5), (2, 2**64 - 1)), slots=3),
     ):
-        message = InstallSnapshot(SENDER, TO, 9, Snapshot(8, 7, 6, configuration), 5)
-        ((kind, body),) = read(frames.encode_snapshot(message, 2**33), 50)
-        assert decode(kind, body, SENDER, TO) == Incoming(message, 2**33)
+        message = InstallSnapshot(
+            sender=SENDER,
+            to=TO,
+            term=9,
+            snapshot=Snapshot(index=8, term=7, stamp=6, configuration=configuration),
+            round=5,
+        )
+        ((kind, body),) = read(frames.encode_snapshot(message, size=2**33), 50)
+        assert decode(kind, body, SENDER, TO) == Incoming(message, size=2**33)
 
 
 @settings(max_examples=150)

@@ -43,17 +43,17 @@ class Side:
 
     def hello(self, channel: int, pair: int) -> Hello:
         said = Hello(
-            channel,
-            pair,
-            bytes([self.slot]) * 32,
-            self.node_id,
-            5,
-            self.slot,
-            3,
-            True,
-            b"",
-            b"127.0.0.1:5225",
-            (1, 2),
+            channel=channel,
+            pair=pair,
+            nonce=bytes([self.slot]) * 32,
+            node_id=self.node_id,
+            run=5,
+            slot=self.slot,
+            slots=3,
+            is_empty=True,
+            cluster_id=b"",
+            client_address=b"127.0.0.1:5225",
+            table_versions=(1, 2),
         )
         return said._replace(**self.fields)
 
@@ -113,7 +113,7 @@ def test_secrets_rotate_without_a_gap() -> None:
         ("version", {"table_versions": (3, 4)}),
     ],
 )
-def test_what_does_not_fit_is_refused_with_its_reason(reason: str, fields: dict[str, Any]) -> None:
+def test_a_mismatched_peer_is_refused_with_the_reason(reason: str, fields: dict[str, Any]) -> None:
     refused = refusal(Side(0, 10, fields={"cluster_id": CLUSTER}), Side(1, 11, fields=fields))
     assert refused.reason == reason
     # The other side receives the rejection and logs it.
@@ -246,7 +246,9 @@ def test_the_longest_card_fits_a_handshake_frame_and_may_grow() -> None:
             cluster_id=b"c" * 16,
             client_address=bytes(255),
             console_address=bytes(255),
-            extras=CardExtras(30 * 86_400_000, succession, True),
+            extras=CardExtras(
+                restart_grace_ms=30 * 86_400_000, succession=succession, is_alone=True
+            ),
             serves_version_3=False,
             protection=3,
             checksum_kind=1,

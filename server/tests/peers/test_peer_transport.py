@@ -51,7 +51,14 @@ class Node:
         return b"", True
 
     def hello(self) -> PeerHello:
-        return PeerHello(self.node_id, self.slot, *self.identity(), b"127.0.0.1:1", (1, 1), None)
+        return PeerHello(
+            self.node_id,
+            self.slot,
+            *self.identity(),
+            client_address=b"127.0.0.1:1",
+            versions=(1, 1),
+            extras=None,
+        )
 
     def message(self, message: PeerMessage) -> None:
         self.messages.append(message)
@@ -88,7 +95,7 @@ def run(test: Callable[[], Awaitable[None]]) -> None:
 
 
 def heartbeat(sender: Node, to: Node, term: int) -> Heartbeat:
-    return Heartbeat(sender.node_id, to.node_id, term, 2, 3)
+    return Heartbeat(sender=sender.node_id, to=to.node_id, term=term, commit=2, round=3)
 
 
 def test_messages_of_a_channel_keep_their_order_and_large_ones_arrive() -> None:
@@ -96,7 +103,18 @@ def test_messages_of_a_channel_keep_their_order_and_large_ones_arrive() -> None:
         async with nodes() as (one, two):
             await eventually_async(lambda: bool(one.peers.up() and two.peers.up()))
             appends = [
-                Append(10, 11, 1, at, 1, (Entry(at + 1, 1, 0, at, bytes(300_000)),), 0, 0)
+                Append(
+                    sender=10,
+                    to=11,
+                    term=1,
+                    prev_index=at,
+                    prev_term=1,
+                    entries=(
+                        Entry(index=at + 1, term=1, kind=0, stamp=at, payload=bytes(300_000)),
+                    ),
+                    commit=0,
+                    round=0,
+                )
                 for at in range(20)
             ]
             for append in appends:
@@ -129,8 +147,13 @@ def test_a_file_comes_with_its_message_while_others_go_on() -> None:
     async def test() -> None:
         async with nodes() as (one, two):
             await eventually_async(lambda: bool(one.peers.up() and two.peers.up()))
-            snapshot = Snapshot(5, 4, 3, Configuration(CLUSTER, ((0, 10), (1, 11)), 2))
-            message = InstallSnapshot(11, 10, 6, snapshot, 1)
+            snapshot = Snapshot(
+                index=5,
+                term=4,
+                stamp=3,
+                configuration=Configuration(CLUSTER, ((0, 10), (1, 11)), slots=2),
+            )
+            message = InstallSnapshot(sender=11, to=10, term=6, snapshot=snapshot, round=1)
             file = bytes(range(256)) * 40_000
             two.peers.send_snapshot(message, file)
             two.peers.send_snapshot(message, file)
@@ -138,7 +161,7 @@ def test_a_file_comes_with_its_message_while_others_go_on() -> None:
             await eventually_async(lambda: bool(one.messages))
             await eventually_async(lambda: bool(one.files))
             assert one.files == [(message, file)]
-            empty = InstallSnapshot(11, 10, 7, snapshot, 1)
+            empty = InstallSnapshot(sender=11, to=10, term=7, snapshot=snapshot, round=1)
             two.peers.send_snapshot(empty, b"1")
             await eventually_async(lambda: len(one.files) == 2)
 
@@ -196,7 +219,19 @@ def test_a_link_that_breaks_at_each_large_packet_is_back_before_an_election(
 
 
 def test_each_release_gets_a_reply_that_it_can_read() -> None:
-    reply, newest = HeartbeatReply(1, 2, 3, 4, 5, False, True, 380), CardExtras(is_alone=False)
+    reply, newest = (
+        HeartbeatReply(
+            sender=1,
+            to=2,
+            term=3,
+            round=4,
+            received=5,
+            has_given_way=False,
+            is_receiving=True,
+            extra_ms=380,
+        ),
+        CardExtras(is_alone=False),
+    )
     cards = ((None, None), (CardExtras(), None), (newest, None), (newest, 0))
     assert [len(frames.encode(readable_reply(reply, *card))) for card in cards] == [25, 25, 35, 37]
 

@@ -8,7 +8,20 @@ from ticketing_server.peers.handshake import RELAY, Handshake, Hello
 from ticketing_server.peers.relays import RelayOpening, relayed_client
 from ticketing_server.protocol import constants_gen as c
 
-FOLLOWER = Hello(RELAY, 0, bytes(32), 7, 1, 2, 3, False, b"", b"[::1]:9", (1, 1), protection=2)
+FOLLOWER = Hello(
+    channel=RELAY,
+    pair=0,
+    nonce=bytes(32),
+    node_id=7,
+    run=1,
+    slot=2,
+    slots=3,
+    is_empty=False,
+    cluster_id=b"",
+    client_address=b"[::1]:9",
+    table_versions=(1, 1),
+    protection=2,
+)
 LEADER = FOLLOWER._replace(node_id=8, slot=0)
 GREETING = c.GREETING_MAGIC.ljust(c.GREETING_BYTES)
 
@@ -34,10 +47,10 @@ def test_the_greeting_may_arrive_with_the_last_proof(part_bytes: int) -> None:
 
 
 def test_the_leader_needs_a_connected_process_the_same_protection_and_an_address() -> None:
-    assert relayed_client(FOLLOWER, FOLLOWER, 2) == "[::1]:9"
-    assert relayed_client(FOLLOWER, None, 2) is None
-    assert relayed_client(FOLLOWER._replace(protection=0), FOLLOWER, 0) is None
+    assert relayed_client(FOLLOWER, FOLLOWER, protection=2) == "[::1]:9"
+    assert relayed_client(FOLLOWER, connected=None, protection=2) is None
+    assert relayed_client(FOLLOWER._replace(protection=0), FOLLOWER, protection=0) is None
     changes = [{"run": 2}, {"node_id": 9}, *({"protection": it} for it in (None, 1, 3))]
     changes += [{"client_address": it} for it in (b"", b"a b:1", b"a:1\n", b"\xff:1")]
     for change in changes:
-        assert relayed_client(FOLLOWER._replace(**change), FOLLOWER, 2) is None, change
+        assert relayed_client(FOLLOWER._replace(**change), FOLLOWER, protection=2) is None, change

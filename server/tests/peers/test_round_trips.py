@@ -27,11 +27,11 @@ def test_one_pause_is_not_taken_for_distance() -> None:
     assert ours.ns == 380 * MS
 
 
-def test_the_extra_follows_the_last_two_echoes() -> None:
+def test_the_extra_timeout_follows_the_last_two_echoes() -> None:
     ours, found = RoundTrip(), []
     for took_ns in (900, 3, 390, 380, 4):
         echo(ours, RoundTrip(), 0, took_ns)
-        found.append(recent_to_majority([ours, RoundTrip()], 3))
+        found.append(recent_to_majority([ours, RoundTrip()], slots=3))
     assert found == [0, 3, 3, 380, 4]
 
 

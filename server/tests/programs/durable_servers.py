@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 from contextlib import closing
 from pathlib import Path
 
@@ -14,7 +15,8 @@ from ticketing_server.raft.messages import HardState, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.storage.store import Store
 
-from tests.programs.flood import HOUR_MS, acquire, flooder, frame, long_keys
+from tests.plain_client import PlainClient
+from tests.programs.flood import CLIENT_IDS, HOUR_MS, acquire, flooder, frame, long_keys
 from tests.programs.servers import Server
 
 FILLER = [acquire(1 + number, *long_keys(0, 16), wait_ms=0) for number in range(100)]
@@ -39,9 +41,11 @@ def write_snapshot(
     with closing(RealDirectory(path)) as directory:
         store, _, _, identity = Store.open(directory, iter(range(slot + 1, 1_000)))
         configuration = Configuration(bytes([slot]) * 16, ((slot, identity.node_id),), slots)
-        snapshot = Snapshot(index, 1, 0, configuration)
+        snapshot = Snapshot(index=index, term=1, stamp=0, configuration=configuration)
         file = snapshot_file.encode(snapshot, replica.dump())
-        store.write([Save(1, HardState(1), snapshot, ())], install=file)
+        store.write(
+            [Save(number=1, hard_state=HardState(1), snapshot=snapshot, entries=())], install=file
+        )
 
 
 def write_lone_voter(path: Path, slot: int) -> None:
@@ -95,3 +99,11 @@ def holder_tokens(body: bytes) -> list[int]:
 def contents(path: Path) -> dict[Path, bytes | None]:
     """Return everything below a folder."""
     return {found: found.read_bytes() if found.is_file() else None for found in path.rglob("*")}
+
+
+def extend(server: Server, key: bytes, token: int) -> int:
+    with PlainClient(server.address, client_id=next(CLIENT_IDS)) as client:
+        client.send(c.OP_EXTEND, struct.pack("!QQI", 1, token, 1_000) + key)
+        kind = client.read_frame()[0]
+        client.ping()
+    return kind

@@ -6,7 +6,10 @@ import itertools
 import ssl
 import struct
 from pathlib import Path
+from typing import Any
 
+import ticketing.sync
+from ticketing_conformance.polling import WAIT_S
 from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
@@ -55,3 +58,14 @@ def flooder(server: Server, tls: ssl.SSLContext | None = None) -> PlainClient:
     """Connect a new client, with the longest label, to a server that has no secret."""
     label, number = "x" * c.LABEL_BYTES_MAX, next(CLIENT_IDS)
     return PlainClient(server.address, tls=tls, label=label, client_id=number, version=5)
+
+
+def hold_long_keys(client: ticketing.sync.Client, key_bytes: int) -> list[Any]:
+    """Acquire tickets whose keys have about this many bytes in all."""
+    return [
+        client.acquire_set(
+            [f"{number}/{place}".ljust(c.KEY_BYTES_MAX, "k") for place in range(c.SET_KEYS_MAX)],
+            lease=10 * WAIT_S,
+        )
+        for number in range(key_bytes // (c.SET_KEYS_MAX * c.KEY_BYTES_MAX))
+    ]

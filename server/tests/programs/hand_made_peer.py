@@ -22,17 +22,17 @@ from ticketing_server.testing import free_ports
 from tests.programs.servers import CLUSTER_SECRET, Server
 
 CARD = Hello(
-    0,
-    0,
-    b"",
-    11,
-    1,
-    1,
-    3,
-    True,
-    b"",
-    b"127.0.0.1:1",
-    (1, TABLE_VERSION),
+    channel=0,
+    pair=0,
+    nonce=b"",
+    node_id=11,
+    run=1,
+    slot=1,
+    slots=3,
+    is_empty=True,
+    cluster_id=b"",
+    client_address=b"127.0.0.1:1",
+    table_versions=(1, TABLE_VERSION),
     extras=CardExtras(is_alone=False),
 )
 _PING_S = 0.1
@@ -94,7 +94,7 @@ class Connection:
         self.socket.close()
 
 
-class Beside:
+class NodeWithPeer:
     """A node that isn't started yet. In slot 0 it dials the peer, and in slot 2 it is dialled."""
 
     def __init__(

@@ -98,7 +98,7 @@ def test_a_mac_is_good_for_its_own_greeting_only() -> None:
         Session(bytes(32)).handshake(recorded, AUTHORITY)
 
 
-def test_what_stands_before_a_bad_frame_is_received() -> None:
+def test_requests_before_a_bad_frame_are_received() -> None:
     session = Session(ENTROPY)
     session.handshake(hello(session), AUTHORITY)
     received = session.take(requests() + b"\0", [])
@@ -107,7 +107,7 @@ def test_what_stands_before_a_bad_frame_is_received() -> None:
     assert received.closing.code == c.ERROR_BAD_FRAME
 
 
-def test_farewell_is_l_without_a_leader() -> None:
+def test_the_drain_frame_is_a_leader_frame_without_an_address() -> None:
     session = Session(ENTROPY)
     assert decode(SPEC, "server", session.drain_frame()) == ("leader", {"leader": b""})
     assert session.refused(b"frame") == b"frame"

@@ -6,9 +6,7 @@ import hashlib
 import hmac
 import random
 import struct
-from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
@@ -20,20 +18,12 @@ from ticketing_server.protocol.commands import RELEASE_KEYS
 from ticketing_server.protocol.session import Authority, Closing
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, SessionV3
 from ticketing_spec import load_spec
-from ticketing_spec.codec import decode, encode, fingerprint, mac
+from ticketing_spec.codec import fingerprint, mac
+
+from tests.dispatcher.dispatcher_driver import SECRET, Named
+from tests.protocol.frames_v3 import ENTROPY, SPEC_V3, replies, request
 
 SPEC = load_spec()
-SPEC_V3 = load_spec("version3")
-SECRET = b"a secret for tests"
-ENTROPY = bytes(range(32))
-SECOND = 1_000_000_000
-
-
-@dataclass(frozen=True)
-class Named:
-    name: str
-    value: bytes
-    prefix: bytes | None = b""
 
 
 def authority(*secrets: bytes) -> Authority:
@@ -51,20 +41,6 @@ def accepted(entropy: bytes = ENTROPY) -> SessionV3:
     assert welcome is not None
     assert session.render([welcome.frame]) == b"\x01"
     return session
-
-
-def request(name: str, **fields: Any) -> bytes:
-    return encode(SPEC_V3, "client", name, fields)
-
-
-def replies(data: bytes) -> list[tuple[str, dict[str, Any]]]:
-    """Decode a session's output into frames."""
-    found = []
-    while data:
-        end = 3 + int.from_bytes(data[1:3], "big")
-        found.append(decode(SPEC_V3, "server", data[:end]))
-        data = data[end:]
-    return found
 
 
 def raw(op: bytes, body: bytes) -> bytes:
@@ -115,7 +91,7 @@ def test_a_wrong_answer_is_rejected_later() -> None:
     assert session.close_frame(caught.value) == b"\x00"
 
 
-def test_every_other_close_is_bare() -> None:
+def test_a_close_sends_no_frame_unless_access_was_denied() -> None:
     session = accepted()
     for code in set(range(1, 13)) - {c.ERROR_AUTH_FAILED, c.ERROR_FORBIDDEN}:
         assert session.close_frame(Closing(code, "text")) == b""

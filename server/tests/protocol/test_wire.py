@@ -228,7 +228,9 @@ def test_any_bytes_never_raise(data: bytes) -> None:
 
 
 @given(st.integers(20, 60), st.integers(2, 6), st.data())
-def test_one_length_but_not_one_kind(span: int, count: int, data: Any) -> None:
+def test_a_damaged_run_of_equal_length_frames_parses_like_single_frames(
+    span: int, count: int, data: Any
+) -> None:
     """The parser's fast path for equal-length frames handles corrupt input correctly.
 
     Whichever byte is changed, the result must be the same as when the frames are parsed one at a

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import fields
 from pathlib import Path
 
@@ -10,42 +9,15 @@ import pytest
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings import values as setting_values
 from ticketing_server.settings.addresses import Address, parse_address
-from ticketing_server.settings.load import SettingsError, gather, load
+from ticketing_server.settings.load import gather, load
 from ticketing_server.settings.secrets import new_secret, parse_secrets
 from ticketing_server.settings.table import BY_NAME, SETTINGS, Settings
 
-GOOD_SECRET = "0123456789abcdef0123456789abcdef"
-
-
-def settings_of(env: dict[str, str] | None = None, load=load, **flags: str | list[str]) -> Settings:
-    """Load the settings as if `flags` had been passed on the command line."""
-    texts = {k.replace("_", "-"): [v] if isinstance(v, str) else v for k, v in flags.items()}
-    return load(gather(texts, env or {}))
-
-
-def refusal_of(env: dict[str, str] | None = None, load=load, **flags: str | list[str]) -> str:
-    """Return the error message for these invalid settings."""
-    with pytest.raises(SettingsError) as caught:
-        settings_of(env, load, **flags)
-    return str(caught.value)
-
-
-def corrected(text: str) -> tuple[dict[str, str], dict[str, list[str]]]:
-    """Parse the command suggested in an error message.
-
-    Return its environment variables and flags.
-    """
-    words = shlex.split(text.rpartition("try: ")[2].rpartition("&& ")[2])
-    program = words.index("ticketing-server")
-    env = dict(word.split("=", 1) for word in words[:program])
-    flags: dict[str, list[str]] = {}
-    for flag, value in zip(words[program + 1 :: 2], words[program + 2 :: 2], strict=True):
-        flags.setdefault(flag.removeprefix("--"), []).append(value)
-    return env, flags
+from tests.settings.loading import GOOD_SECRET, corrected, refusal_of, settings_of
 
 
 class TestTable:
-    def test_nothing_given_is_the_stated_default_of_every_setting(self) -> None:
+    def test_every_setting_has_its_stated_default(self) -> None:
         assert settings_of() == Settings()
 
     def test_every_default_and_every_example_passes_its_own_check(self) -> None:
@@ -158,7 +130,7 @@ class TestWrongValues:
         (warning,) = settings_of({"TICKETING_MAX_LEASES": "1h"}).warnings
         assert warning == "TICKETING_MAX_LEASES is not a setting; did you mean TICKETING_MAX_LEASE?"
 
-    def test_variables_of_clients_and_of_orchestrators_are_not(self) -> None:
+    def test_variables_of_clients_and_orchestrators_are_not_called_misspelt(self) -> None:
         env = {"TICKETING_URL": "ticketing://h", "TICKETING_SERVICE_HOST": "10.0.0.1"}
         env |= {f"TICKETING_{name}_FILE": "x" for name in ("CA", "CLIENT_CERT", "CLIENT_KEY")}
         assert settings_of(env).warnings == ()
@@ -187,7 +159,7 @@ class TestReachable:
         settings = load(gather(flags, {"TICKETING_SECRET": GOOD_SECRET}))
         assert settings.limits.restart_grace_ms == 30_000
 
-    def test_both_chosen(self) -> None:
+    def test_a_secret_and_a_restart_grace_allow_other_addresses(self) -> None:
         env = {"TICKETING_SECRET": GOOD_SECRET}
         settings = settings_of(env, listen="0.0.0.0:1", restart_grace="0")
         assert settings.limits.restart_grace_ms == 0
@@ -204,7 +176,7 @@ class TestReachable:
 
 
 class TestSecrets:
-    def test_names_and_bare_ones(self, tmp_path: Path) -> None:
+    def test_a_file_may_hold_named_and_unnamed_secrets(self, tmp_path: Path) -> None:
         path = tmp_path / "secrets"
         path.write_bytes(
             b"old 0123456789abcdef\r\n\nnew a secret with spaces\nbare-bare-bare-bare\n"
@@ -295,7 +267,7 @@ class TestTlsAndToken:
         assert settings_of(http_token_file=str(path)).http_token == "0123456789abcdef"
 
     @pytest.mark.parametrize("text", ["", "short", "two words of a sentence", "x" * 1_025])
-    def test_what_is_no_token(self, text: str, tmp_path: Path) -> None:
+    def test_an_invalid_token_file_is_refused(self, text: str, tmp_path: Path) -> None:
         path = tmp_path / "token"
         path.write_text(text)
         assert "one token of 16 to 1,024" in refusal_of(http_token_file=str(path))
@@ -312,7 +284,7 @@ class TestHttpListen:
     def test_free_ports_for_clients_mean_a_free_port_for_http(self) -> None:
         assert settings_of(listen="127.0.0.1:0").http_listen == (Address("127.0.0.1", 0),)
 
-    def test_unless_one_was_chosen(self) -> None:
+    def test_an_explicit_http_address_is_kept_beside_free_client_ports(self) -> None:
         settings = settings_of(listen="127.0.0.1:0", http_listen="127.0.0.1:5228")
         assert settings.http_listen == (Address("127.0.0.1", 5228),)
 

@@ -12,7 +12,7 @@ from ticketing_server.admin.cli.parsing import SLOT
 from ticketing_server.settings.load import gather
 from ticketing_server.settings.table import SETTINGS
 
-from tests.settings.test_settings import GOOD_SECRET, corrected, refusal_of, settings_of
+from tests.settings.loading import GOOD_SECRET, corrected, refusal_of, settings_of
 
 
 def run_advice(message: str) -> None:

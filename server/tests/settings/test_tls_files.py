@@ -155,7 +155,7 @@ class TestReload:
             handshake(tls.context, client_context(others.ca, certificates))
         handshake(old, client_context(certificates.ca, certificates))
 
-    def test_a_failed_one_keeps_what_was_there(
+    def test_a_failed_reload_keeps_the_old_certificate(
         self, certificates: Certificates, others: Certificates, tmp_path: Path
     ) -> None:
         files = self.copy(certificates, tmp_path)

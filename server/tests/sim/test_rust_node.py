@@ -21,32 +21,59 @@ from ticketing_server.table import batches
 from ticketing_sim.disk import SimDirectory
 from ticketing_sim.program import POLICY, SIZES, TIMING, WINDOWS
 
-CLUSTER = Configuration(b"sixteen bytes ..", ((0, 1), (1, 8), (2, 9)), 3)
+CLUSTER = Configuration(b"sixteen bytes ..", ((0, 1), (1, 8), (2, 9)), slots=3)
 
 
 def noop(index: int, term: int) -> Entry:
-    return Entry(index, term, NOOP, 0, encode_noop(Limits(), 0, 0, 1))
+    payload = encode_noop(Limits(), failover_grace_ms=0, token_floor=0, version=1)
+    return Entry(index, term, NOOP, stamp=0, payload=payload)
 
 
 def batch(index: int, term: int) -> Entry:
-    return Entry(index, term, BATCH, 0, batches.encode([batches.force_release(bytes(8), b"key")]))
+    payload = batches.encode([batches.force_release(bytes(8), b"key")])
+    return Entry(index, term, BATCH, stamp=0, payload=payload)
 
 
 def test_a_restarted_node_reads_no_entry_that_the_leader_has_replaced() -> None:
     """The new entry 4 is committed before it is synced, so the disk still has the old one."""
     directory = SimDirectory(Random(0))
-    stored = (founding_entry(CLUSTER), noop(2, 2), batch(3, 2), batch(4, 2))
+    stored = (
+        founding_entry(CLUSTER),
+        noop(index=2, term=2),
+        batch(index=3, term=2),
+        batch(index=4, term=2),
+    )
     first = ticketing_rust_node.Store.open(directory, count(1), SIZES).store
-    first.write([Save(1, HardState(2, None), None, stored)])
+    first.write(
+        [Save(number=1, hard_state=HardState(term=2, vote=None), snapshot=None, entries=stored)]
+    )
     store = ticketing_rust_node.Store.open(directory, count(1), SIZES).store
-    settings = NodeSettings(0, 3, 1, CLUSTER.cluster_id, False, (b"node:1",) * 3, 0)
+    settings = NodeSettings(
+        slot=0,
+        slots=3,
+        node_id=1,
+        cluster_id=CLUSTER.cluster_id,
+        is_durable_alone=False,
+        addresses=(b"node:1",) * 3,
+        failover_grace_ms=0,
+    )
     node = ticketing_rust_node.Node(settings, store, count(), 0, (TIMING, WINDOWS, POLICY), 0)
 
-    node.step(Append(8, 1, 3, 3, 2, (noop(4, 3),), 4, 1), 0)
+    append = Append(
+        sender=8,
+        to=1,
+        term=3,
+        prev_index=3,
+        prev_term=2,
+        entries=(noop(index=4, term=3),),
+        commit=4,
+        round=1,
+    )
+    node.step(append, 0)
     node.end_turn(0, 0)
     ((name, wanted),) = node.apply(0)[1]
     assert (name, node.replica.index) == ("read_entries", 2)
     node.read_entries(*wanted, 1 << 18)
     node.end_turn(0, 0)
     node.apply(0)
-    assert node.applied_after(2) == (batch(3, 2), noop(4, 3))
+    assert node.applied_after(2) == (batch(index=3, term=2), noop(index=4, term=3))

@@ -18,8 +18,8 @@ from ticketing_sim.search.explore import Search
 from ticketing_sim.search.models import SMALL
 
 ONE_TERM = replace(SMALL["conflicts"], last_term=2)
-LOG = Terms(1, (1, 2))
-ENTRY = Committed(2, 2, 2, frozenset({1, 2, 3}))
+LOG = Terms(base=1, terms=(1, 2))
+ENTRY = Committed(at=2, term=2, leader_term=2, voters=frozenset({1, 2, 3}))
 
 
 def test_a_whole_search_passes():
@@ -106,7 +106,17 @@ def test_every_small_model_must_find_a_bug():
     ],
 )
 def test_each_check_can_fail(change, facts, check):
-    other = View(2, "follower", 2, False, False, 2, LOG, LOG, 2)
+    other = View(
+        node=2,
+        role="follower",
+        term=2,
+        may_answer=False,
+        sees_loss=False,
+        commit=2,
+        log=LOG,
+        disk=LOG,
+        disk_term=2,
+    )
     views = [other._replace(node=1, **change), other]
     found = violations(views, frozenset([Elected(2, 1), ENTRY, *facts]))
     assert next(found, "").partition(":")[0] == check

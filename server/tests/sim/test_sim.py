@@ -63,7 +63,7 @@ def test_same_seed_gives_same_trace_whatever_the_order_of_sets(seed: int) -> Non
 
 
 @pytest.mark.parametrize("seed", range(1_000, 1_000 + len(SIZES)))
-def test_every_kind_of_world_holds(seed: int) -> None:
+def test_every_kind_of_world_keeps_the_invariants(seed: int) -> None:
     outcome = play(seed, SIMULATED_S)
     assert not outcome.failure, f"{outcome.failure}\n{replay_command(seed, SIMULATED_S)}"
     assert outcome.commands
@@ -164,7 +164,7 @@ def test_a_crash_finds_no_bug_unless_it_is_known_to_crash() -> None:
     assert not replace(bug, breaks="begins after").is_found(Outcome(1, "KeyError: 5"))
 
 
-def test_beliefs_that_overlap_are_seen() -> None:
+def test_two_clients_that_both_believe_they_hold_a_key_are_detected() -> None:
     beliefs = Beliefs()
     holds = [True]
     beliefs.begin(Belief("a", 1, (b"x", b"y"), lambda: holds[0]), is_adopted=False)
@@ -177,7 +177,7 @@ def test_beliefs_that_overlap_are_seen() -> None:
         beliefs.begin(Belief("d", 1, (b"x",), lambda: True), is_adopted=False)
 
 
-def test_beliefs_beyond_the_smallest_limit_are_seen() -> None:
+def test_more_believed_holders_than_the_smallest_limit_are_detected() -> None:
     beliefs = Beliefs()
     beliefs.begin(Belief("a", 5, (b"x",), lambda: True, 3), is_adopted=False)
     beliefs.begin(Belief("b", 4, (b"x",), lambda: True, 2), is_adopted=False)

@@ -12,7 +12,7 @@ NEW = b"n" * SECTOR_BYTES
 OLD = b"o" * SECTOR_BYTES
 
 
-def made(seed: int) -> SimDirectory:
+def directory_with_file(seed: int) -> SimDirectory:
     directory = SimDirectory(Random(seed))
     directory.create("file", 0)
     directory.write_at("file", 0, OLD * 4)
@@ -23,7 +23,7 @@ def made(seed: int) -> SimDirectory:
 
 def test_what_is_synced_survives() -> None:
     for seed in range(20):
-        directory = made(seed)
+        directory = directory_with_file(seed)
         directory.crash()
         assert directory.list() == ["file"]
         assert directory.read("file") == OLD * 4
@@ -32,7 +32,7 @@ def test_what_is_synced_survives() -> None:
 def test_each_unsynced_sector_is_kept_lost_or_torn() -> None:
     fates = set()
     for seed in range(60):
-        directory = made(seed)
+        directory = directory_with_file(seed)
         directory.write_at("file", SECTOR_BYTES, NEW * 2)
         directory.crash()
         data = directory.read("file")
@@ -49,7 +49,7 @@ def test_each_unsynced_sector_is_kept_lost_or_torn() -> None:
 def test_names_survive_in_order_and_only_for_certain_when_synced() -> None:
     seen = set()
     for seed in range(60):
-        directory = made(seed)
+        directory = directory_with_file(seed)
         directory.create("next", 0)
         directory.rename("next", "other")
         directory.unlink("file")
@@ -59,7 +59,7 @@ def test_names_survive_in_order_and_only_for_certain_when_synced() -> None:
 
 
 def test_crash_comes_at_its_step_and_no_later() -> None:
-    directory = made(1)
+    directory = directory_with_file(1)
     directory.crash_within(1)
     with pytest.raises(Crashed):
         directory.write_at("file", 0, NEW)
@@ -68,7 +68,7 @@ def test_crash_comes_at_its_step_and_no_later() -> None:
 
 
 def test_errors_come_when_they_are_set() -> None:
-    directory = made(1)
+    directory = directory_with_file(1)
     directory.free_bytes = 10
     with pytest.raises(OSError) as full:  # noqa: PT011
         directory.write_at("file", 4 * SECTOR_BYTES, NEW)
@@ -81,7 +81,7 @@ def test_errors_come_when_they_are_set() -> None:
 
 
 def test_flipped_bit_is_on_the_medium() -> None:
-    directory = made(1)
+    directory = directory_with_file(1)
     directory.flip("file", 3, 0)
     directory.crash()
     assert directory.read("file")[:5] == b"ooono"

@@ -30,15 +30,15 @@ from ticketing_server.table.python.image import dump
 from ticketing_server.table.python.state import WAITERS_PER_REQUEST_ID
 from ticketing_server.table.python.table import PythonTable
 
-from tests.table.test_lock_table import FOREVER, MS, Bench
+from tests.table.command_rig import FOREVER, MS, CommandRig
 
 MANY = 10 * WORK_PER_TURN
 LAST = b"%d" % (MANY - 1)
 
 
-def overdue() -> tuple[Bench, bytes]:
+def overdue() -> tuple[CommandRig, bytes]:
     """Return a table with a backlog of expired leases, and the last lease's token."""
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     token = bench.holder(LAST)
     bench.now += 500 * MS
@@ -75,8 +75,8 @@ def test_the_key_of_a_lease_that_is_over_is_free() -> None:
     assert reply[11:19] > token
 
 
-def test_the_key_of_a_lease_that_is_over_goes_to_who_waits_first() -> None:
-    bench = Bench()
+def test_the_key_of_an_expired_lease_goes_to_the_first_waiter() -> None:
+    bench = CommandRig()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     other = Link(0, 2, b"client02")
     bench.apply([CONNECT_COMMAND], other)
@@ -95,7 +95,7 @@ def test_a_backlog_of_expired_leases_does_not_delay_a_waiter(
     lease_ms: int, wait_ms: int, reply: bytes, other_waiters: int
 ) -> None:
     """The reply depends on which came first: the end of the holder's lease, or the timeout."""
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"busy") for _ in range(other_waiters)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     bench.apply([bench.acquire(b"k", lease_ms=lease_ms)])
@@ -110,7 +110,7 @@ def test_a_backlog_of_expired_leases_does_not_delay_a_waiter(
 
 def test_during_a_backlog_every_connection_gets_its_turn() -> None:
     """There are too many connections to check at once, and only the last one has to be served."""
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"busy") for _ in range(MANY)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     for number in range(2, WORK_PER_TURN):
@@ -127,7 +127,7 @@ def test_during_a_backlog_every_connection_gets_its_turn() -> None:
 
 
 def test_during_a_backlog_blocked_sets_do_not_hide_a_later_waiter() -> None:
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"busy") for _ in range(MANY)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     other = Link(0, 2, b"client02")
@@ -139,7 +139,7 @@ def test_during_a_backlog_blocked_sets_do_not_hide_a_later_waiter() -> None:
 
 
 def test_during_a_backlog_a_connection_with_many_waiters_is_served_too() -> None:
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     other = Link(0, 2, b"client02")
     waits = [bench.acquire(b"busy") for _ in range(QUIET_WAITERS_MAX + 1)]
@@ -150,7 +150,7 @@ def test_during_a_backlog_a_connection_with_many_waiters_is_served_too() -> None
 
 
 def test_leases_that_are_over_fill_no_limit() -> None:
-    bench = Bench()
+    bench = CommandRig()
     bench.table.configure(Limits(held_keys=MANY), bench.now)
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     bench.now += 500 * MS
@@ -161,7 +161,7 @@ def test_leases_that_are_over_fill_no_limit() -> None:
 
 def test_many_waiters_of_a_connection_that_ended_are_passed_over_soon() -> None:
     """If a connection with many waiters closes, the table detaches the waiters in batches."""
-    bench = Bench()
+    bench = CommandRig()
     gone = Link(0, 2, b"client02")
     bench.apply([bench.acquire(b"k")])
     bench.apply([CONNECT_COMMAND, *(bench.acquire(b"k") for _ in range(MANY))], gone)
@@ -185,7 +185,7 @@ def test_one_request_id_has_few_waiters() -> None:
 
     Otherwise, lookups by request id could become arbitrarily slow.
     """
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"k")])
     operand = pack(">II", FOREVER, 30_000)
     sets = [(ACQUIRE_SET, bytes(8), operand, (b"%04d" % number, b"k")) for number in range(1_000)]

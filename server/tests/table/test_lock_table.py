@@ -10,64 +10,17 @@ cost that grows with the queue length.
 from __future__ import annotations
 
 import gc
-import time
 import tracemalloc
-from collections.abc import Callable
 from struct import pack
 
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND
-from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_SET, RELEASE, Command
+from ticketing_server.protocol.wire import ACQUIRE_SET, Command
 from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.expiry import WORK_PER_END, WORK_PER_TURN
-from ticketing_server.table.python.table import PythonTable
 
-MS = 1_000_000
-FOREVER = 0xFFFFFFFF
-COST_RATIO_MAX = 8.0
-
-
-class Bench:
-    """A test rig with a lock table, one connection and a manual clock."""
-
-    def __init__(self) -> None:
-        self.table = PythonTable(1 << 40)
-        self.table.configure(Limits(), 0)
-        self.now = 1 << 50
-        self.link = Link(0, 1, b"client01")
-        self.table.apply(self.now, [(self.link, [CONNECT_COMMAND])])
-        self.next_id = 1
-
-    def acquire(self, key: bytes, wait_ms: int = FOREVER, lease_ms: int = 30_000) -> Command:
-        self.next_id += 1
-        operand = pack(">II", wait_ms, lease_ms)
-        return (ACQUIRE, self.next_id.to_bytes(8, "big"), operand, key)
-
-    def release(self, token: bytes, key: bytes) -> Command:
-        self.next_id += 1
-        return (RELEASE, self.next_id.to_bytes(8, "big"), token, key)
-
-    def apply(self, commands: list[Command], link: Link | None = None) -> bytes:
-        link = link or self.link
-        self.table.apply(self.now, [(link, commands)])
-        data = b"".join(link.out)
-        link.out.clear()
-        return data
-
-    def holder(self, key: bytes) -> bytes:
-        ticket = self.table.ticket_of(key)
-        assert ticket is not None
-        return ticket.token
-
-
-def least_cpu(work: Callable[[], None], rounds: int = 7) -> float:
-    times = []
-    for _ in range(rounds):
-        began = time.thread_time()
-        work()
-        times.append(time.thread_time() - began)
-    return min(times)
+from tests.table.command_rig import FOREVER, MS, CommandRig
+from tests.table.cpu_cost import COST_RATIO_MAX, least_cpu
 
 
 def test_distinct_keys_one_after_another_leave_nothing_behind() -> None:
@@ -75,7 +28,7 @@ def test_distinct_keys_one_after_another_leave_nothing_behind() -> None:
 
     The keys are acquired 64 at a time, with varying lease lengths.
     """
-    bench = Bench()
+    bench = CommandRig()
 
     def some(first: int, count: int) -> None:
         for start in range(first, first + count, 64):
@@ -104,7 +57,7 @@ def test_distinct_keys_one_after_another_leave_nothing_behind() -> None:
 
 def handoffs(waiting: int) -> float:
     """Return the CPU time for 200 lock hand-offs. `waiting` is the length of the queue."""
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"k") for _ in range(waiting + 1)])
 
     def work() -> None:
@@ -128,7 +81,7 @@ def test_passing_detached_waiters_over_costs_the_same_however_many_there_are() -
     """
 
     def cost(detached: int) -> float:
-        bench = Bench()
+        bench = CommandRig()
         gone = Link(0, 2, b"client02")
         bench.apply([bench.acquire(b"k")])
         bench.apply([CONNECT_COMMAND] + [bench.acquire(b"k") for _ in range(detached)], gone)
@@ -154,7 +107,7 @@ def test_sets_that_cross_cost_the_same_however_many_wait() -> None:
     """
 
     def cost(waiting: int) -> float:
-        bench = Bench()
+        bench = CommandRig()
         keys = tuple(b"%02d" % number for number in range(16))
         operand = pack(">II", FOREVER, 30_000)
 
@@ -176,7 +129,7 @@ def test_sets_that_cross_cost_the_same_however_many_wait() -> None:
     assert cost(20_000) < COST_RATIO_MAX * cost(10)
 
 
-def test_lengths_in_use_cost_little() -> None:
+def test_many_distinct_durations_cost_little_more_than_one() -> None:
     """Performance barely depends on how many distinct timeouts and lease lengths are in use.
 
     This test compares 10^5 distinct durations with a single one. The benchmarks measure the exact
@@ -184,7 +137,7 @@ def test_lengths_in_use_cost_little() -> None:
     """
 
     def cost(lengths: int) -> float:
-        bench = Bench()
+        bench = CommandRig()
         keys = [b"%06d" % number for number in range(1000)]
         count = iter(range(10**9))
 
@@ -207,7 +160,7 @@ def test_tickets_that_all_end_at_once_are_all_told() -> None:
 
     The notifications are sent in token order, in several batches.
     """
-    bench = Bench()
+    bench = CommandRig()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(50_000)])
     bench.now += 500 * MS - 1
     assert bench.apply([]) == b""

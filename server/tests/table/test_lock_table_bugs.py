@@ -24,8 +24,8 @@ from ticketing_server.table.python.tokens import Tokens
 from ticketing_server.table.python.waiters import QueueingTable
 
 from tests.table.grant_rules import FORGOTTEN, OVERTAKEN, TOO_MANY
-from tests.table.test_lock_table_model import run_randomly
-from tests.table.test_lock_table_model_sharing import run_sharing
+from tests.table.model_machine import run_randomly
+from tests.table.sharing_machine import run_sharing
 
 SEEDS_MAX = 50
 

@@ -3,72 +3,27 @@
 from __future__ import annotations
 
 from random import Random
-from struct import pack
-from typing import Any
 
 import pytest
 from ticketing_server.protocol.limits import Limits, Term
 from ticketing_server.table import batches
-from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import WORK_MAX, Table
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
 
-from tests.table.table_pair import read_replies, u64
+from tests.table.frame_rig import FrameRig, acquire, frame, release
+from tests.table.table_pair import u64
 
 pytestmark = pytest.mark.usefixtures("fast_path")
 
 MS = 1_000_000
-FOREVER = 0xFFFFFFFF
 READER = 0xFFFF
-
-
-@pytest.fixture(params=[PythonTable, CompiledTable], ids=["python", "native"])
-def table(request: pytest.FixtureRequest) -> Table:
-    if request.param is CompiledTable:
-        pytest.importorskip("ticketing_engine", reason="ticketing-engine isn't installed")
-    created: Table = request.param(1)
-    return created
-
-
-def frame(op: str, request_id: int, rest: bytes) -> bytes:
-    return pack(">BHQ", ord(op), 8 + len(rest), request_id) + rest
-
-
-def acquire(request_id: int, key: bytes, limit: int = 1, wait_ms: int = FOREVER) -> bytes:
-    times = pack(">II", wait_ms, 1_000)
-    if limit == 1:
-        return frame("A", request_id, times + key)
-    return frame("M", request_id, times + pack(">H", limit) + key)
-
-
-def release(token: int, key: bytes) -> bytes:
-    return frame("R", 0, u64(token) + key)
-
-
-class Rig:
-    """A table in memory mode with one connection. Tokens begin at 1."""
-
-    def __init__(self, table: Table, held_keys: int = 1_000_000, **hello: Any) -> None:
-        table.configure(Limits(held_keys=held_keys), 0)
-        self.table, self.inbox, self.now = table, table.inbox(), 0
-        self.inbox.connect(Link(0, 1, b"a client", **{"protocol": 5} | hello))
-
-    def turn(self, *frames: bytes) -> list[Any]:
-        assert self.inbox.feed(1, b"".join(frames)) is None
-        return read_replies(b"".join(data for _, data in self.inbox.turn(self.now)[0]))
-
-    def later_turns(self) -> list[list[Any]]:
-        turns = []
-        while self.table.wake_at() <= self.now or self.inbox.late:
-            turns.append(self.turn())
-        return turns
 
 
 @pytest.mark.parametrize("count", [2_000, pytest.param(100_000, marks=pytest.mark.slow)])
 def test_many_readers_are_granted_and_expire_in_small_steps(table: Table, count: int) -> None:
     """REQ-SHARE-BATCH, REQ-SHARE-READER: 0xFFFF is no limit, even for more than 65,535 readers."""
-    rig = Rig(table)
+    rig = FrameRig(table)
     rig.turn(acquire(0, b"k"), *(acquire(number, b"k", READER) for number in range(1, count + 1)))
     turns = [rig.turn(release(1, b"k"))[1:], *rig.later_turns()]
     assert [len(turn) for turn in turns[:-1]] == [16] + [256] * (len(turns) - 2)
@@ -84,7 +39,7 @@ def test_many_readers_are_granted_and_expire_in_small_steps(table: Table, count:
 
 def test_nobody_overtakes_the_readers_of_a_later_turn(table: Table) -> None:
     """REQ-SHARE-NOPASS"""
-    rig = Rig(table)
+    rig = FrameRig(table)
     rig.turn(acquire(0, b"k"), *(acquire(number, b"k", READER) for number in range(1, 21)))
     replies = rig.turn(release(1, b"k"), acquire(21, b"k", READER, 0), acquire(22, b"k", READER))
     assert replies[17:] == [("T", 21)]
@@ -92,7 +47,7 @@ def test_nobody_overtakes_the_readers_of_a_later_turn(table: Table) -> None:
 
 
 def test_many_releases_in_one_turn_cause_few_further_grants(table: Table) -> None:
-    rig, keys = Rig(table), [b"%d" % number for number in range(100)]
+    rig, keys = FrameRig(table), [b"%d" % number for number in range(100)]
     rig.turn(*(acquire(0, key) for key in keys))
     rig.turn(
         *(acquire(16 * n + i, key, READER) for n, key in enumerate(keys) for i in range(1, 17))
@@ -104,7 +59,7 @@ def test_many_releases_in_one_turn_cause_few_further_grants(table: Table) -> Non
 
 
 def test_a_crowd_does_not_starve_the_readers_of_another_key(table: Table) -> None:
-    rig = Rig(table)
+    rig = FrameRig(table)
     for key, count in ((b"crowd", 2_000), (b"few", 40)):
         rig.turn(acquire(0, key), *(acquire(n, key, READER) for n in range(1, count + 1)))
     rig.turn(release(1, b"crowd"), release(2, b"few"))
@@ -114,7 +69,7 @@ def test_a_crowd_does_not_starve_the_readers_of_another_key(table: Table) -> Non
 
 def test_readers_of_the_same_turn_count_as_held_keys(table: Table) -> None:
     """REQ-SHARE-HELDLIMIT: the fast path must notice the grants that a release has caused."""
-    rig = Rig(table, held_keys=5)
+    rig = FrameRig(table, held_keys=5)
     rig.turn(acquire(0, b"k"), *(acquire(number, b"k", READER) for number in range(1, 6)))
     replies = rig.turn(release(1, b"k"), acquire(6, b"free"), acquire(7, b"k", 2))
     assert replies[6:] == [("B", 6), ("B", 7)]
@@ -122,7 +77,7 @@ def test_readers_of_the_same_turn_count_as_held_keys(table: Table) -> None:
 
 def test_many_holders_come_and_go_in_any_order(table: Table) -> None:
     """REQ-SHARE-ALONE, REQ-SHARE-SMALLEST, REQ-SHARE-RESENT"""
-    rig, draw = Rig(table), Random(1)
+    rig, draw = FrameRig(table), Random(1)
     limits = {token: draw.randrange(1_300, 1_400) for token in range(1, 1_300)}
     rig.turn(*(acquire(token, b"k", limit) for token, limit in limits.items()))
     for token in draw.sample(sorted(limits), len(limits)):
@@ -140,7 +95,7 @@ def test_many_holders_come_and_go_in_any_order(table: Table) -> None:
 
 
 def test_inspect_requests_count_towards_the_budget_of_a_turn() -> None:
-    rig = Rig(PythonTable(1))
+    rig = FrameRig(PythonTable(1))
     turns = [rig.turn(*(frame("Q", number, b"k") for number in range(100))), *rig.later_turns()]
     assert max(map(len, turns)) <= WORK_MAX // 16
     assert [reply[1] for turn in turns for reply in turn] == list(range(100))
@@ -152,7 +107,7 @@ def test_inspect_requests_count_towards_the_budget_of_a_turn() -> None:
 )
 def test_forbidden_shows_the_prefix(table: Table, prefix: bytes, shown: bytes) -> None:
     """REQ-ACCESS-TEXT"""
-    rig = Rig(table, prefix=prefix)
+    rig = FrameRig(table, prefix=prefix)
     rig.inbox.feed(1, acquire(7, prefix[:-1]))
     ((_, reply),) = rig.inbox.turn(0)[0]
     assert reply[3:] == u64(7) + b"\x0bthis secret may use only keys that begin with " + shown
@@ -164,7 +119,7 @@ def test_forbidden_shows_the_prefix(table: Table, prefix: bytes, shown: bytes) -
 class TestNewRequests:
     def test_are_invalid_on_a_version_4_connection(self, table: Table, request_: bytes) -> None:
         """REQ-HELLO-OLDER"""
-        assert Rig(table, protocol=4).inbox.feed(1, request_[:1]) == (b"", request_[:1])
+        assert FrameRig(table, protocol=4).inbox.feed(1, request_[:1]) == (b"", request_[:1])
         assert table.read_run(Link(0, 1, b"a client", protocol=4), request_) is None
 
     def test_are_invalid_in_a_log_of_version_1(self, table: Table, request_: bytes) -> None:

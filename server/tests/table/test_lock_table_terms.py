@@ -16,8 +16,9 @@ from ticketing_server.table.link import Link
 from ticketing_server.table.python.expiry import WORK_PER_END, WORK_PER_TURN
 from ticketing_server.table.python.table import PythonTable
 
+from tests.table.command_rig import FOREVER, MS
+from tests.table.cpu_cost import COST_RATIO_MAX, least_cpu
 from tests.table.table_pair import read_replies
-from tests.table.test_lock_table import COST_RATIO_MAX, FOREVER, MS, least_cpu
 
 GRACE = 5_000 * MS
 REATTACH = Limits().reattach_grace_ms * MS
@@ -193,7 +194,7 @@ def test_the_next_token_is_no_lower_than_the_floor(floor: int, token: int) -> No
     assert terms.table.counts().results["release", "released"] == 0
 
 
-def test_tokens_rise_to_the_last_there_is() -> None:
+def test_tokens_rise_up_to_the_largest_possible_one() -> None:
     """Tokens increase up to the 64-bit maximum, after which no more are issued.
 
     Starting a new term with a lower `token_floor` doesn't affect the sequence.
@@ -237,7 +238,7 @@ def test_a_held_back_waiter_keeps_its_place_and_is_passed_when_it_is_detached() 
     assert terms.table.detached == 0
 
 
-def test_one_that_comes_back_is_granted_before_those_behind_it() -> None:
+def test_a_waiter_that_reattaches_is_granted_before_those_behind_it() -> None:
     terms = Terms()
     terms.apply(terms.connect(1), acquire(1, b"k"))
     terms.apply(terms.connect(2), acquire(1, b"k"))
@@ -250,7 +251,7 @@ def test_one_that_comes_back_is_granted_before_those_behind_it() -> None:
     assert terms.apply(second, acquire(1, b"k")) == [("A", 1, 2, 0)]
 
 
-def test_the_grace_of_one_detached_before_the_term_runs_on() -> None:
+def test_the_grace_of_a_waiter_detached_before_the_term_runs_on() -> None:
     terms = Terms()
     terms.apply(terms.connect(1), acquire(1, b"k", lease_ms=3_600_000))
     gone = terms.connect(2)
@@ -314,7 +315,7 @@ def test_a_term_begins_at_the_same_cost_however_many_wait_and_hold() -> None:
 
 
 @pytest.mark.parametrize("leaves", [False, True])
-def test_departures_are_a_slice_in_each_turn(leaves: bool) -> None:
+def test_after_a_failover_waiters_leave_in_batches_of_a_fixed_size(leaves: bool) -> None:
     """After a failover, waiters are removed or detached in batches of a fixed size.
 
     The cost of a batch does not depend on the backlog.
@@ -346,7 +347,7 @@ def test_departures_are_a_slice_in_each_turn(leaves: bool) -> None:
     assert cost(50_000) < COST_RATIO_MAX * cost(5_000)
 
 
-def test_a_look_at_waiters_that_stay_is_cheaper_than_departures() -> None:
+def test_after_a_failover_waiters_that_stay_are_scanned_in_few_turns() -> None:
     """After a failover, the table scans 40,000 waiters in only a few batches.
 
     The scan is cheap because all of the waiters stay queued.

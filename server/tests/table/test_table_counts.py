@@ -6,14 +6,14 @@ import pytest
 from ticketing_server.table.deadlines import MS
 from ticketing_server.table.interface import Table
 
-from tests.table.test_lock_table_sharing import Rig, acquire, release, table  # noqa: F401
+from tests.table.frame_rig import FrameRig, acquire, release
 
 pytestmark = pytest.mark.usefixtures("fast_path")
 
 
-def test_every_hold_time_is_recorded(table: Table) -> None:  # noqa: F811
+def test_every_hold_time_is_recorded(table: Table) -> None:
     """Many short holds must outweigh a few expiries, or the upper percentiles are wrong."""
-    rig = Rig(table)
+    rig = FrameRig(table)
     keys = [b"%02d" % number for number in range(50)]
 
     def acquire_all() -> list[int]:
@@ -35,8 +35,8 @@ def test_every_hold_time_is_recorded(table: Table) -> None:  # noqa: F811
     assert counts.grants == 10_050
 
 
-def test_releases_in_one_batch_keep_their_own_hold_times(table: Table) -> None:  # noqa: F811
-    rig = Rig(table)
+def test_releases_in_one_batch_keep_their_own_hold_times(table: Table) -> None:
+    rig = FrameRig(table)
     for key in (b"a", b"b", b"c"):
         rig.turn(acquire(1, key + b"1"), acquire(2, key + b"2"))
         rig.now += 20 * MS

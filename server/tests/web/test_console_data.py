@@ -169,7 +169,7 @@ def searches(dispatcher: ManyKeys, *others: Coroutine[Any, Any, object]) -> int:
     return asyncio.run(run())
 
 
-def test_who_asks_for_the_same_keys_at_once_shares_the_search() -> None:
+def test_concurrent_requests_for_the_same_keys_share_one_search() -> None:
     assert searches(ManyKeys(CHEAP_S)) == 1
 
 

@@ -26,12 +26,12 @@ class Source:
 
 
 @pytest.mark.parametrize("cost_s", [0.0, CHEAP_S / 2])
-def test_what_is_cheap_is_made_anew(cost_s: float) -> None:
+def test_a_cheap_result_is_computed_for_every_request(cost_s: float) -> None:
     source = Source(cost_s)
     assert [source.value() for _ in range(3)] == [1, 2, 3]
 
 
-def test_what_is_costly_is_told_again_for_a_while() -> None:
+def test_a_costly_result_is_cached_for_a_while() -> None:
     source = Source(0.25)
     assert [source.value() for _ in range(100)] == [1] * 100
     source.now_s += 0.25 * FRESH_FOR_COSTS - 0.001
@@ -40,7 +40,7 @@ def test_what_is_costly_is_told_again_for_a_while() -> None:
     assert source.value() == 2
 
 
-def test_its_share_of_the_time_is_bounded() -> None:
+def test_computing_takes_a_bounded_share_of_the_time() -> None:
     source = Source(0.01)
     begun_s = source.now_s
     for _ in range(10_000):
@@ -49,7 +49,7 @@ def test_its_share_of_the_time_is_bounded() -> None:
     assert source.asked * source.cost_s <= (source.now_s - begun_s) * 0.021
 
 
-def test_what_failed_is_not_remembered() -> None:
+def test_a_failure_is_not_cached() -> None:
     answers = iter([ZeroDivisionError()])
 
     def make() -> str:

@@ -24,7 +24,7 @@ class TestPages:
         assert pages.get("/healthz").status == 200
         assert pages.get("/readyz").status == 503
 
-    def test_the_console_brings_everything_along(self) -> None:
+    def test_the_console_loads_nothing_from_other_hosts(self) -> None:
         assets = load_assets()
         assert Pages().get("/").body == assets["/"].body
         assert {"/", "/console/main.js", "/console/console.css", "/console/icon.svg"} <= set(assets)
@@ -54,7 +54,7 @@ class TestStatus:
         """
         assert str(2**63).encode() not in Pages().get("/status").body
 
-    def test_what_it_shows(self) -> None:
+    def test_shows_counts_tickets_and_waiters(self) -> None:
         shown = json.loads(Pages().get("/status").body)
         assert shown["tickets"] == 1
         assert shown["waiters"] == 2

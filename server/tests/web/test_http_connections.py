@@ -98,7 +98,7 @@ class TestConnection:
         assert b"Content-Length: 3" in head
         assert body == b""
 
-    def test_who_ends_early_gets_what_was_asked_for(self, on_loop: OnLoop) -> None:
+    def test_a_half_closed_client_gets_its_response(self, on_loop: OnLoop) -> None:
         async def run() -> int:
             async with serving(Pages()) as (_, port):
                 reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -171,7 +171,7 @@ class TestConnection:
         assert answers == 60
         assert took_s > (60 - http.ANSWERS_BURST) / http.ANSWERS_PER_S * 0.9
 
-    def test_who_asks_and_goes_away_leaves_no_wait(self) -> None:
+    def test_abandoned_requests_do_not_build_up_a_delay(self) -> None:
         clock = ManualClock()
         server = HttpServer(Pages().site, clock)
         waits_s = [server.delay_s() for _ in range(18_000)]
@@ -201,7 +201,7 @@ class TestConnection:
         assert probed.startswith(b"HTTP/1.1 200")
         assert not was_answered
 
-    def test_probes_of_one_connection_have_a_pace(self, on_loop: OnLoop) -> None:
+    def test_probes_on_one_connection_are_rate_limited(self, on_loop: OnLoop) -> None:
         async def run() -> float:
             async with serving(Pages()) as (_, port):
                 begun_s = time.monotonic()
@@ -221,7 +221,7 @@ class TestConnection:
 
         assert on_loop(run()) == b""
 
-    def test_who_asks_and_never_reads_costs_bounded_memory(
+    def test_a_client_that_never_reads_costs_bounded_memory(
         self, on_loop: OnLoop, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(http, "ANSWERS_PER_S", 1e9)

@@ -15,8 +15,8 @@ from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, NO_ANSWER, USAGE
 
+from tests.programs.admin.scripted_port import STATE, STATUS, response, scripted
 from tests.programs.admin.stored import BACKUP
-from tests.programs.admin.test_transports import STATE, STATUS, response, scripted
 from tests.programs.admin_tool import Tool
 
 WHOLE = Path(BACKUP).read_bytes()

@@ -126,7 +126,7 @@ def test_without_a_choice_the_longest_lease_is_waited_out(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
-def test_what_root_restores_is_the_directory_s_owner_s(
+def test_files_that_root_restores_belong_to_the_owner_of_the_directory(
     program: list[str], tool: Tool, tmp_path: Path
 ) -> None:
     with Server(program, admin_listen="127.0.0.1:0", data_dir=str(tmp_path / "a")) as server:
@@ -146,7 +146,9 @@ def test_what_root_restores_is_the_directory_s_owner_s(
     assert precious.stat().st_uid == 0
 
 
-def test_recover_is_for_clusters_that_were(program: list[str], tool: Tool, tmp_path: Path) -> None:
+def test_recover_needs_the_directory_of_a_cluster_node(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     nowhere = str(tmp_path / "nowhere")
     assert tool.refusal(DIRECTORY, "recover", "--data-dir", nowhere) == (
         f"{nowhere!a} is not a data directory; --data-dir must belong to a stopped node"

@@ -17,13 +17,14 @@ from ticketing_server.admin.cli import calls
 from ticketing_server.admin.cli.errors import REFUSED
 from ticketing_server.admin.cli.target import Target
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX, SET_KEYS_MAX, WAIT_MS_FOREVER
+from ticketing_server.protocol.constants_gen import WAIT_MS_FOREVER
 from ticketing_server.settings.addresses import parse_address
 from ticketing_server.testing import Certificates
 
 from tests.plain_client import PlainClient
-from tests.programs.admin import test_online
+from tests.programs.admin.connection_checks import check_tls_options, check_wrong_addresses
 from tests.programs.admin_tool import PYTHON_TOOL, at
+from tests.programs.flood import hold_long_keys
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import ADMIN, PYTHON, Server, gauge
 
@@ -31,7 +32,6 @@ pytestmark = [
     pytest.mark.slow,
     only_ticketingd("They test its Connect port, or compare the programs."),
 ]
-certificates, server = test_online.certificates, test_online.server
 
 
 def test_both_servers_give_the_same_answers(
@@ -84,11 +84,9 @@ def test_a_detached_waiter_is_listed_under_its_key(program: list[str]) -> None:
 def test_the_python_tool_explains_failed_connections(
     program: list[str], certificates: Certificates, tmp_path: Path
 ) -> None:
-    test_online.test_tls_with_and_without_a_certificate_of_its_own(
-        program, PYTHON_TOOL, certificates, tmp_path
-    )
+    check_tls_options(program, PYTHON_TOOL, certificates, tmp_path)
     with Server(program, **ADMIN) as server:
-        test_online.test_nobody_there_and_somebody_else(PYTHON_TOOL, server)
+        check_wrong_addresses(PYTHON_TOOL, server)
 
 
 def test_drain_is_a_graceful_shutdown(server: Server) -> None:
@@ -98,17 +96,6 @@ def test_drain_is_a_graceful_shutdown(server: Server) -> None:
         assert server.wait() == 0
     events = r"admin_call call=drain caller=127.0.0.1:\d+ reason=moving\n.* draining\n.* stopped\n"
     assert re.search(events, server.log, re.DOTALL)
-
-
-def fill(client: ticketing.sync.Client, key_bytes: int) -> list[Any]:
-    """Acquire tickets whose keys have about this many bytes in all."""
-    return [
-        client.acquire_set(
-            [f"{number}/{place}".ljust(KEY_BYTES_MAX, "k") for place in range(SET_KEYS_MAX)],
-            lease=10 * WAIT_S,
-        )
-        for number in range(key_bytes // (SET_KEYS_MAX * KEY_BYTES_MAX))
-    ]
 
 
 @pytest.mark.parametrize("is_tls", [False, True])
@@ -136,7 +123,7 @@ def test_large_answers_wait_for_their_turn_and_for_room_in_the_socket(
         "admin_tls_key": str(certificates.server_key),
     }
     with Server(program, **settings) as server, ticketing.sync.connect(server.url) as client:
-        held = fill(client, 1_500_000)
+        held = hold_long_keys(client, 1_500_000)
         address = parse_address(at(server)[1])
         target = Target(address, is_tls=is_tls, ca=certificates.ca, timeout_s=WAIT_S)
         with ThreadPoolExecutor(8) as pool:
@@ -165,7 +152,7 @@ def test_both_servers_start_on_a_restored_backup(program: list[str], tmp_path: P
         Server(program, **ADMIN, data_dir=str(tmp_path / "first")) as server,
         ticketing.sync.connect(server.url) as client,
     ):
-        held = fill(client, 700_000)
+        held = hold_long_keys(client, 700_000)
         PYTHON_TOOL.output("snapshot", str(backup), *at(server))
         server.logs("admin_call call=take_snapshot caller=127.0.0.1:")
         for ticket in held:

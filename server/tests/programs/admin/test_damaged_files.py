@@ -26,8 +26,8 @@ from ticketing_server.storage.store import Sizes, Store
 from tests.programs.admin_tool import Tool
 
 NODE = 7
-CLUSTER = Configuration(b"c" * 16, ((0, NODE), (1, 8), (2, 9)), 3)
-FOUNDING = Entry(1, 1, FOUND, 5, encode_founding(CLUSTER))
+CLUSTER = Configuration(b"c" * 16, ((0, NODE), (1, 8), (2, 9)), slots=3)
+FOUNDING = Entry(index=1, term=1, kind=FOUND, stamp=5, payload=encode_founding(CLUSTER))
 Capture = pytest.CaptureFixture[str]
 
 
@@ -39,10 +39,12 @@ def backup(last_token: int = 1) -> bytes:
     replica = Replica()
     replica.apply(FOUNDING)
     replica.table.skip_tokens_to(last_token + 1)
-    return snapshot_file.encode(Snapshot(1, 1, 5, CLUSTER), replica.dump())
+    return snapshot_file.encode(
+        Snapshot(index=1, term=1, stamp=5, configuration=CLUSTER), replica.dump()
+    )
 
 
-def ends(tool: Tool, capsys: Capture, *words: str) -> tuple[int, str]:
+def exit_code_and_error(tool: Tool, capsys: Capture, *words: str) -> tuple[int, str]:
     """Run a command, and return its exit code and its one-line error message, if any."""
     code = tool.run(words)
     text = capsys.readouterr().err
@@ -80,7 +82,7 @@ def test_damaged_backup_is_refused(tool: Tool, tmp_path: Path, capsys: Capture) 
         if content == whole:
             continue
         file.write_bytes(content)
-        code, _ = ends(tool, capsys, *words)
+        code, _ = exit_code_and_error(tool, capsys, *words)
         seen[fits, code] += 1
         if to.exists():
             shutil.rmtree(to)
@@ -99,7 +101,7 @@ def test_backup_without_tokens_to_give_is_refused(
     for last, wanted in ((2**64 - 1, DIRECTORY), (2**63, DONE)):
         file.write_bytes(backup(last))
         to = str(tmp_path / str(wanted))
-        code, text = ends(
+        code, text = exit_code_and_error(
             tool,
             capsys,
             "restore",
@@ -122,20 +124,29 @@ def test_grace_that_no_clock_reaches_is_refused(
     file.write_bytes(backup())
     to = str(tmp_path / "to")
     words = ("restore", "--snapshot", str(file), "--data-dir", to, "--restart-grace")
-    code, text = ends(tool, capsys, *words, grace)
+    code, text = exit_code_and_error(tool, capsys, *words, grace)
     assert code == DIRECTORY
     assert "set a shorter --restart-grace" in text
-    assert ends(tool, capsys, *words, "1d")[0] == DONE
+    assert exit_code_and_error(tool, capsys, *words, "1d")[0] == DONE
 
 
 def test_damaged_directory_is_not_recovered(tool: Tool, tmp_path: Path, capsys: Capture) -> None:
     whole, damaged = tmp_path / "whole", tmp_path / "damaged"
     directory = RealDirectory(whole)
-    store = Store.open(directory, numbers(), Sizes(32 * 1024, 64 * 1024)).store
-    store.write([Save(1, HardState(1, NODE), None, (FOUNDING,))])
-    store.put_snapshot(Snapshot(1, 1, 5, CLUSTER), backup())
+    store = Store.open(directory, numbers(), Sizes(first=32 * 1024, largest=64 * 1024)).store
+    store.write(
+        [
+            Save(
+                number=1,
+                hard_state=HardState(term=1, vote=NODE),
+                snapshot=None,
+                entries=(FOUNDING,),
+            )
+        ]
+    )
+    store.put_snapshot(Snapshot(index=1, term=1, stamp=5, configuration=CLUSTER), backup())
     for term in range(2, 8):
-        store.write([Save(term, HardState(term, NODE), None, ())])
+        store.write([Save(term, HardState(term, NODE), snapshot=None, entries=())])
     directory.close()
     seen: Counter[int] = Counter()
     random = Random(2)
@@ -146,8 +157,8 @@ def test_damaged_directory_is_not_recovered(tool: Tool, tmp_path: Path, capsys: 
         content = bytearray(path.read_bytes())
         damage(content, random)
         path.write_bytes(content)
-        seen[ends(tool, capsys, *words)[0]] += 1
+        seen[exit_code_and_error(tool, capsys, *words)[0]] += 1
         shutil.rmtree(damaged)
     assert seen[DIRECTORY] > 20
     shutil.copytree(whole, damaged)
-    assert ends(tool, capsys, *words)[0] == DONE
+    assert exit_code_and_error(tool, capsys, *words)[0] == DONE

@@ -83,7 +83,7 @@ def test_every_node_says_who_leads(tool: Tool, cluster: Cluster) -> None:
 
 
 @under_one_leader
-def test_followers_show_what_is_applied_and_send_on_who_wants_more(
+def test_followers_list_applied_state_and_refer_other_calls_to_the_leader(
     tool: Tool, cluster: Cluster
 ) -> None:
     leader = cluster.leader()
@@ -115,7 +115,7 @@ def test_followers_show_what_is_applied_and_send_on_who_wants_more(
 
 
 @under_one_leader
-def test_the_lead_goes_where_it_is_sent(tool: Tool, cluster: Cluster) -> None:
+def test_transfer_moves_the_lead_to_the_chosen_node(tool: Tool, cluster: Cluster) -> None:
     leader = cluster.leader(unanimous=True)
     to = (leader + 1) % 3
     words = ("transfer", "--to", str(to))

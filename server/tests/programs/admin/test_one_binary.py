@@ -12,8 +12,8 @@ from ticketing_server.admin.cli.errors import NO_ANSWER, USAGE
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.testing import make_certificates
 
-from tests.programs.admin.test_connect import fill
 from tests.programs.admin_tool import Tool, at
+from tests.programs.flood import hold_long_keys
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import ADMIN, PYTHON, Server, run
 from tests.programs.system_faults import HANG, SystemFaults
@@ -25,7 +25,9 @@ pytestmark = only_ticketingd("They test its admin command.")
     ("guess", "meant"),
     [("status", "status"), ("backup file", "snapshot"), ("--data-dir d recover", "recover")],
 )
-def test_a_guess_is_pointed_to_the_command(program: list[str], guess: str, meant: str) -> None:
+def test_a_guessed_command_is_pointed_to_the_real_one(
+    program: list[str], guess: str, meant: str
+) -> None:
     done = run(program, *guess.split())
     assert done.returncode == USAGE
     hint = shlex.split(done.stderr.partition("try: ")[2])
@@ -63,7 +65,7 @@ def test_a_large_backup_and_a_long_list_come_through_a_unix_socket(
 ) -> None:
     settings = {"admin_listen": f"unix:{tmp_path}/admin", "data_dir": str(tmp_path / "data")}
     with Server(program, **settings) as server, ticketing.sync.connect(server.url) as client:
-        held = fill(client, 1_500_000)  # Clients release unreferenced tickets.
+        held = hold_long_keys(client, 1_500_000)  # Clients release unreferenced tickets.
         tokens = [str(ticket.token) for ticket in held]
         assert [
             it["token"] for it in tool.from_json("tickets", "--all", *at(server))["tickets"]

@@ -8,7 +8,6 @@ import re
 import subprocess
 import textwrap
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -21,21 +20,14 @@ from ticketing_server.testing import Certificates, make_certificates
 from ticketing_spec import load_spec
 from ticketing_spec.codec import fingerprint
 
-from tests.patience import wait_until_ready
+from tests.programs.admin.connection_checks import check_tls_options, check_wrong_addresses
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
-from tests.programs.servers import ADMIN, Server
+from tests.programs.servers import Server
 
 SECRET = "a-secret-of-administration"
 STATE = (
     r"(memory: alone, term 0, index 0|durable: alone, term \d+, index \d+), cluster time \d+ms\n"
 )
-
-
-@pytest.fixture
-def server(program: list[str], mode: dict[str, str]) -> Iterator[Server]:
-    with Server(program, **ADMIN, **mode) as running:
-        wait_until_ready(running)
-        yield running
 
 
 @pytest.mark.parametrize("mode", ["memory"], indirect=True)
@@ -105,7 +97,7 @@ def test_a_limit_over_a_page_is_fetched_page_by_page(
             assert [int(t["token"]) for t in json.loads(text)["tickets"]] == expected
 
 
-def test_force_release_shows_whose_it_was(tool: Tool, server: Server) -> None:
+def test_force_release_names_the_holder(tool: Tool, server: Server) -> None:
     with ticketing.sync.connect(server.url, name="holder") as client:
         ticket = client.acquire("a b", lease=60)
         lost = threading.Event()
@@ -126,7 +118,7 @@ def test_force_release_shows_whose_it_was(tool: Tool, server: Server) -> None:
         assert json.loads(text)["released"]["keys"] == [r"c\x20d"]
 
 
-def test_what_a_server_can_t_do_is_one_line(tool: Tool, server: Server) -> None:
+def test_an_unsupported_command_is_refused_in_one_line(tool: Tool, server: Server) -> None:
     assert tool.refusal(REFUSED, "transfer", *at(server)) == (
         "this server doesn't belong to a cluster"
     )
@@ -163,16 +155,8 @@ def test_drain_ends_the_server(tool: Tool, server: Server) -> None:
     )
 
 
-def test_nobody_there_and_somebody_else(tool: Tool, server: Server) -> None:
-    assert tool.refusal(NO_ANSWER, "status", "--address", "unix:/nowhere") == (
-        "can't connect to unix:/nowhere (No such file or directory); start the server with"
-        " --admin-listen unix:/nowhere, or set --address"
-    )
-    clients = ":".join(map(str, server.address))
-    assert tool.refusal(NO_ANSWER, "status", "--address", clients).startswith(
-        f"{clients} doesn't answer as expected: check that this is the server's --admin-listen,"
-        " and add --tls-ca FILE if it uses TLS; "
-    )
+def test_a_missing_server_and_a_wrong_port_are_explained(tool: Tool, server: Server) -> None:
+    check_wrong_addresses(tool, server)
 
 
 def test_secrets_from_file_and_environment(
@@ -205,40 +189,10 @@ def test_secrets_from_file_and_environment(
         assert message.endswith(f"came from the file {str(stale)!a} (--secret-file)")
 
 
-@pytest.fixture(scope="module")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
-    return make_certificates(tmp_path_factory.mktemp("certificates"))
-
-
-def test_tls_with_and_without_a_certificate_of_its_own(
+def test_tls_connects_with_the_right_certificates_and_explains_wrong_ones(
     program: list[str], tool: Tool, certificates: Certificates, tmp_path: Path
 ) -> None:
-    c = certificates
-    settings = {
-        "admin_listen": "127.0.0.1:0",
-        "admin_tls_cert": str(c.server_cert),
-        "admin_tls_key": str(c.server_key),
-        "admin_tls_client_ca": str(c.ca),
-    }
-    with Server(program, **settings) as server:
-        status = ("status", *at(server))
-        own = ("--tls-cert", str(c.client_cert), "--tls-key", str(c.client_key))
-        tool.output(*status, "--tls-ca", str(c.ca), *own)
-        tool.output(*status, "--tls-ca", str(c.ca), *own, "--tls-name", "localhost")
-        no_tls = f"no TLS connection to {at(server)[1]}: check that --tls-ca signed"
-        assert tool.refusal(NO_ANSWER, *status, "--tls-ca", str(c.ca)).startswith(no_tls)
-        assert tool.refusal(NO_ANSWER, *status, "--tls", *own).startswith(no_tls)
-        wrong_name = ("--tls-ca", str(c.ca), *own, "--tls-name", "elsewhere")
-        assert tool.refusal(NO_ANSWER, *status, *wrong_name).startswith(no_tls)
-        assert tool.refusal(NO_ANSWER, *status).startswith(f"{at(server)[1]} doesn't answer as")
-        nothing = tmp_path / "nothing.pem"
-        assert tool.refusal(USAGE, *status, "--tls-ca", str(nothing)) == (
-            f"--tls-ca: {str(nothing)!a} can't be read: No such file or directory"
-        )
-        nothing.write_text("nothing")
-        assert tool.refusal(USAGE, *status, "--tls-ca", str(nothing)) == (
-            f"--tls-ca: {str(nothing)!a} contains no certificate"
-        )
+    check_tls_options(program, tool, certificates, tmp_path)
 
 
 @pytest.mark.parametrize(("indent", "encoding"), [("", "utf-8"), ("  ", "utf-8"), ("", "utf-16")])

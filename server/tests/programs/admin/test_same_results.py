@@ -22,8 +22,8 @@ from ticketing_server.raft.succession import Succession
 from ticketing_server.storage.identity import read_identity
 from ticketing_server.storage.replaced import write_replaced
 
+from tests.programs.admin.scripted_port import STATUS, response, scripted
 from tests.programs.admin.stored import BACKUP, FIXTURES, NODE_SECRET, files, state_of, unpack
-from tests.programs.admin.test_transports import STATUS, response, scripted
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool, at
 from tests.programs.marks import compares_tools
 from tests.programs.servers import ADMIN, PYTHON, Server
@@ -54,7 +54,7 @@ MORE_CASES = [
 ]
 
 
-def alike(tool: Tool, *words: str) -> tuple[int, str, str]:
+def comparable_result(tool: Tool, *words: str) -> tuple[int, str, str]:
     """Run a tool, and leave out of its result what names the programs."""
     code, *texts = tool.captured(*words)
     names = r"\S*ticketing(-admin|d admin|-server|d)"
@@ -69,7 +69,7 @@ def run_both(path: Path, *words: str) -> int:
     if path.exists():
         shutil.copytree(path, original)
     words = (*words, "--data-dir", str(path))
-    result, written = alike(RUST_TOOL, *words), files(path)
+    result, written = comparable_result(RUST_TOOL, *words), files(path)
     with closing(RealDirectory(path, is_reader=True)) as directory:
         identity = read_identity(directory)
     shutil.rmtree(path)
@@ -80,7 +80,7 @@ def run_both(path: Path, *words: str) -> int:
         drawn[:0] = [identity.node_id.to_bytes(8), identity.log_id.to_bytes(8)]
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "urandom", lambda _: drawn.pop(0))
-        assert alike(PYTHON_TOOL, *words) == result
+        assert comparable_result(PYTHON_TOOL, *words) == result
     reference = files(path)
     assert sorted(reference) == sorted(written)
     assert [name for name in written if written[name] != reference[name]] == []
@@ -195,8 +195,8 @@ def test_both_tools_show_an_answer_alike(command: str) -> None:
     for more in ([], ["--json"]):
         with scripted(STATUS, answer, STATUS, answer) as (where, _):
             words = (*more, *command.split(), f"--address={where}")
-            result = alike(RUST_TOOL, *words)
-            assert result == alike(PYTHON_TOOL, *words)
+            result = comparable_result(RUST_TOOL, *words)
+            assert result == comparable_result(PYTHON_TOOL, *words)
         assert result[0] == 0
 
 
@@ -233,15 +233,17 @@ def test_both_tools_refuse_alike(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    result = alike(RUST_TOOL, *command.split())
-    assert result == alike(PYTHON_TOOL, *command.split())
+    result = comparable_result(RUST_TOOL, *command.split())
+    assert result == comparable_result(PYTHON_TOOL, *command.split())
     assert result[0] in (2, 4)
 
 
 def test_both_tools_have_the_same_commands_and_flags() -> None:
     def listed(tool: Tool, *words: str) -> set[str]:
         return set(
-            re.findall(r"(?m)^ {2,4}(--[a-z-]+|[a-z-]+(?=  |$))", alike(tool, *words, "-h")[1])
+            re.findall(
+                r"(?m)^ {2,4}(--[a-z-]+|[a-z-]+(?=  |$))", comparable_result(tool, *words, "-h")[1]
+            )
         )
 
     commands = {name for name in listed(RUST_TOOL) if not name.startswith("-")}
@@ -249,7 +251,7 @@ def test_both_tools_have_the_same_commands_and_flags() -> None:
     assert listed(PYTHON_TOOL) == listed(RUST_TOOL) | {"--version"}
     for name in commands:
         assert listed(RUST_TOOL, name) == listed(PYTHON_TOOL, name)
-    assert alike(RUST_TOOL, "--version") == alike(PYTHON_TOOL, "--version")
+    assert comparable_result(RUST_TOOL, "--version") == comparable_result(PYTHON_TOOL, "--version")
 
 
 @pytest.mark.parametrize(
@@ -272,7 +274,7 @@ def test_both_tools_check_their_variables(
 ) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    code, _, said = alike(chosen, "status", *words.split())
+    code, _, said = comparable_result(chosen, "status", *words.split())
     assert (code, cause in said, "long enough" in said) == (2, True, False)
 
 
@@ -282,6 +284,6 @@ def test_both_tools_find_a_directory_that_an_env_file_has_misnamed(
 ) -> None:
     unpack("0985f19c/durable", tmp_path / stray)
     words = ("restore", "--snapshot", BACKUP, "--data-dir", str(tmp_path / "data"))
-    ours, theirs = (alike(tool, *words) for tool in (RUST_TOOL, PYTHON_TOOL))
+    ours, theirs = (comparable_result(tool, *words) for tool in (RUST_TOOL, PYTHON_TOOL))
     assert ours[0] == theirs[0] == 2
     assert ours[2].partition("try: ")[2] == theirs[2].partition("try: ")[2] != ""

@@ -18,8 +18,7 @@ from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import Tool
-from tests.programs.console.test_actions import SECRET, post
-from tests.programs.console.test_data import get
+from tests.programs.console.console_api import SECRET, get, post
 from tests.programs.servers import ADMIN, CONSOLE, Server, gauge
 
 READERS = 45

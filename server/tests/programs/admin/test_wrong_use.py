@@ -13,7 +13,7 @@ from tests.programs.admin_tool import PYTHON_TOOL, Tool
 from tests.programs.marks import only_python
 
 
-def test_wrong_words_are_one_line(tool: Tool) -> None:
+def test_wrong_arguments_are_refused_in_one_line(tool: Tool) -> None:
     assert tool.refusal(USAGE).startswith("the following arguments are required: COMMAND; try:")
     assert "invalid choice: 'statu'" in tool.refusal(USAGE, "statu")
     assert tool.refusal(USAGE, "force-release", "k", "-5").endswith(
@@ -99,7 +99,7 @@ def test_tokens_must_still_fit_a_signed_column(
     assert "--tokens-above: must be a token from 0 to" in capsys.readouterr().err
 
 
-def test_what_is_no_backup_is_refused(tool: Tool, tmp_path: Path) -> None:
+def test_a_file_that_is_not_a_backup_is_refused(tool: Tool, tmp_path: Path) -> None:
     path, to = tmp_path / "backup", str(tmp_path / "to")
     words = ("restore", "--snapshot", str(path), "--data-dir", to)
     beginning = f"--snapshot must be a file from `{tool.name} snapshot` (got {str(path)!a}"

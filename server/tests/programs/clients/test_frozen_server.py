@@ -18,7 +18,7 @@ from ticketing_server.testing import make_certificates
 from tests.plain_client import PlainClient
 from tests.programs.marks import only_python
 from tests.programs.servers import Server
-from tests.programs.tls.test_tls_crowd import Peer, trusting
+from tests.programs.tls.stepwise_client import StepwiseClient, trusting
 
 pytestmark = pytest.mark.slow
 
@@ -38,7 +38,7 @@ def test_only_the_silent_client_is_closed(
 
 @only_python("ticketingd has one event loop.")
 @pytest.mark.parametrize("has_tls", [False, True])
-def test_on_asyncios_loop_too(
+def test_only_the_silent_client_is_closed_on_asyncios_loop(
     program: list[str], has_tls: bool, stack: ExitStack, tmp_path: Path
 ) -> None:
     freeze(program, stack, tmp_path, has_tls=has_tls, loop="asyncio")
@@ -74,7 +74,8 @@ def freeze(
     # These answers prove that the server has accepted the connections before them.
     server.get("/healthz", WAIT_S)
     handshakes = [
-        stack.enter_context(closing(Peer(server.address, trust))) for _ in range(2 * has_tls)
+        stack.enter_context(closing(StepwiseClient(server.address, trust)))
+        for _ in range(2 * has_tls)
     ]
     for handshake in handshakes[1:]:
         handshake.send()

@@ -6,8 +6,6 @@ import re
 import socket
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
 import pytest
 from ticketing_conformance.polling import WAIT_S
@@ -18,25 +16,17 @@ from ticketing_server.settings.load import SettingsError, gather
 from ticketing_server.settings.table import Settings
 
 from tests.plain_client import PlainClient
+from tests.programs.secret_files import OPS, SECRETS, A, B, is_let_in, write_files
 from tests.programs.servers import CONSOLE, PYTHON, Server, gauge
 from tests.programs.settings.comparing import compares_settings, load
 
-A, B, OPS = "the-secret-of-team-a", "the-secret-of-team-b", "the-secret-of-operators"
 NEW = "the-secret-of-a-new-team"
-SECRETS = f"a {A}\nb {B}\nops {OPS}\n"
 RULES = "a a/\nb b/*\nops *\n"
 CLUSTER = ",".join(f"127.0.0.1:{slot + 1}/127.0.0.1:{slot + 11}" for slot in range(3))
 
 
-def write(folder: Path, **texts: str) -> dict[str, str]:
-    """Write a file for each setting, and return the settings."""
-    for name, text in texts.items():
-        (folder / name).write_text(text)
-    return {name: str(folder / name) for name in texts}
-
-
 def loaded(folder: Path, **texts: str) -> Settings:
-    flags = write(folder, **texts)
+    flags = write_files(folder, **texts)
     if "cluster_secret_file" in flags:
         flags |= {"cluster": CLUSTER, "slot": "0", "data_dir": str(folder / "data")}
     return load(gather({name.replace("_", "-"): [text] for name, text in flags.items()}, {}))
@@ -44,7 +34,7 @@ def loaded(folder: Path, **texts: str) -> Settings:
 
 @pytest.fixture
 def server(mode: dict[str, str], program: list[str], tmp_path: Path) -> Iterator[Server]:
-    flags = write(tmp_path, secret_file=SECRETS, access_file=RULES)
+    flags = write_files(tmp_path, secret_file=SECRETS, access_file=RULES)
     if program == PYTHON:
         flags["listen_v3"] = "127.0.0.1:0"
     with Server(program, **flags, **mode) as running:
@@ -94,7 +84,7 @@ def test_a_reload_ends_the_connections_whose_rule_changed(server: Server, tmp_pa
         PlainClient(server.address, OPS, client_id=3) as kept,
     ):
         moved.hold(b"a/1")
-        write(tmp_path, access_file="a c/\nops *\ntypo b/\n")
+        write_files(tmp_path, access_file="a c/\nops *\ntypo b/\n")
         server.reload()
         for client in (moved, dropped):
             assert [client.read_frame(), client.read_frame()] == [(c.REPLY_LEADER, b""), (0, b"")]
@@ -112,8 +102,8 @@ def test_a_reload_ends_the_connections_whose_rule_changed(server: Server, tmp_pa
 def test_a_broken_access_file_keeps_the_old_rules(
     program: list[str], rules: str | None, tmp_path: Path
 ) -> None:
-    with Server(program, **write(tmp_path, secret_file=SECRETS, access_file=RULES)) as server:
-        write(tmp_path, secret_file=f"b {B}\n", access_file=rules or "")
+    with Server(program, **write_files(tmp_path, secret_file=SECRETS, access_file=RULES)) as server:
+        write_files(tmp_path, secret_file=f"b {B}\n", access_file=rules or "")
         if rules is None:
             (tmp_path / "access_file").unlink()
         server.reload()
@@ -126,8 +116,8 @@ def test_a_broken_access_file_keeps_the_old_rules(
 def test_the_secret_from_the_environment_is_called_default(
     program: list[str], tmp_path: Path
 ) -> None:
-    with Server(program, A, **write(tmp_path, access_file="default a/")) as server:
-        write(tmp_path, access_file="default b/")
+    with Server(program, A, **write_files(tmp_path, access_file="default a/")) as server:
+        write_files(tmp_path, access_file="default b/")
         server.reload()
         with PlainClient(server.address, A) as client:
             client.acquire(b"a/1")
@@ -164,28 +154,17 @@ def test_an_access_file_needs_secrets_and_may_name_more(tmp_path: Path) -> None:
     assert sum("has no effect, because no secret" in text for text in settings.warnings) == 2
 
 
-def is_let_in(server: Server, setting: str, secret: str) -> bool:
-    page, data = ("/status", None) if "token" in setting else ("/console/release", b"")
-    headers = {"Authorization": f"Bearer {secret}", "Origin": server.http_url}
-    try:
-        urlopen(Request(server.http_url + page, data, headers), timeout=WAIT_S).close()
-    except HTTPError as error:
-        with error:
-            return error.code != 401
-    return True
-
-
 @pytest.mark.parametrize("setting", ["http_token_file", "admin_secret_file"])
 def test_no_reload_lets_a_restricted_secret_open_more(
     program: list[str], setting: str, tmp_path: Path
 ) -> None:
     """REQ-ACCESS-ELSEWHERE"""
-    flags = write(tmp_path, secret_file=SECRETS, access_file=RULES, **{setting: OPS})
+    flags = write_files(tmp_path, secret_file=SECRETS, access_file=RULES, **{setting: OPS})
     with Server(program, **flags, **CONSOLE) as server:
-        write(tmp_path, **{setting: A})
+        write_files(tmp_path, **{setting: A})
         server.reload()
         assert [is_let_in(server, setting, secret) for secret in (A, OPS)] == [False, True]
-        write(tmp_path, access_file=RULES.replace("ops *", "ops o/"))
+        write_files(tmp_path, access_file=RULES.replace("ops *", "ops o/"))
         server.reload()
         server.logs("'ops' is restricted, but would also open")
 
@@ -194,9 +173,9 @@ def test_a_refused_rule_does_not_keep_a_removed_admin_secret(
     program: list[str], tmp_path: Path
 ) -> None:
     admins = f"ops {OPS}\nleaked {NEW}\n"
-    flags = write(tmp_path, secret_file=SECRETS, access_file=RULES, admin_secret_file=admins)
+    flags = write_files(tmp_path, secret_file=SECRETS, access_file=RULES, admin_secret_file=admins)
     with Server(program, **flags, **CONSOLE) as server:
-        write(tmp_path, access_file=RULES.replace("ops *", "ops o/"), admin_secret_file=OPS)
+        write_files(tmp_path, access_file=RULES.replace("ops *", "ops o/"), admin_secret_file=OPS)
         server.reload()
         assert [is_let_in(server, "admin", secret) for secret in (NEW, OPS)] == [False, True]
 
@@ -217,7 +196,7 @@ def test_ports_that_bypass_the_access_file_get_a_warning(
     flags: dict[str, str], warned: list[str], tmp_path: Path
 ) -> None:
     given = {"secret-file": SECRETS, "access-file": RULES} | flags
-    given |= write(tmp_path, **{name: text for name, text in given.items() if "file" in name})
+    given |= write_files(tmp_path, **{name: text for name, text in given.items() if "file" in name})
     words = {name: [text] for name, text in given.items() if flags.get(name) != ""}
     warnings = [text for text in load(gather(words, {})).warnings if "all teams" in text]
     assert [text.partition(";")[0].split()[-1] for text in warnings] == warned

@@ -14,16 +14,14 @@ from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
+from tests.programs.clients.teams import RULES, WAIT_MS, add_waiters, write_team_files
 from tests.programs.marks import sampled_in_python
+from tests.programs.secret_files import OPS, A, B
 from tests.programs.servers import PYTHON, Server, running_cluster
 
 pytestmark = sampled_in_python("Its tests take turns with the kinds of server.")
 
-A, B, OPS = "the-secret-of-team-a", "the-secret-of-team-b", "the-secret-of-operators"
 NEW = "the-secret-of-a-new-team"
-SECRETS = f"a {A}\nb {B}\nops {OPS}\n"
-RULES = "a a/\nb b/\nops *\n"
-WAIT_MS = 600_000
 KINDS = ("compiled table", "durable", "cluster")
 
 
@@ -72,20 +70,6 @@ class Teams:
 Start = Callable[..., Teams]
 
 
-def files(folder: Path) -> dict[str, str]:
-    (folder / "secrets").write_text(SECRETS)
-    (folder / "rules").write_text(RULES)
-    return {"secret_file": str(folder / "secrets"), "access_file": str(folder / "rules")}
-
-
-def wait_for(client: PlainClient, key: bytes, count: int) -> None:
-    for _ in range(count):
-        client.acquire(key, WAIT_MS)
-    # A reply to a later request shows that the table has the waiters, also if there is a log.
-    client.acquire(key)
-    assert client.read_frame()[0] == c.REPLY_TIMED_OUT
-
-
 def overload(client: PlainClient, key: bytes) -> None:
     client.acquire(key, WAIT_MS)
     assert client.read_frame()[0] == c.REPLY_OVERLOADED
@@ -110,7 +94,7 @@ def start(
             settings["engine"] = "python"
         return stack.enter_context(Server(program, **settings))
 
-    return lambda **more: Teams(launch(**files(tmp_path) | more), tmp_path, stack)
+    return lambda **more: Teams(launch(**write_team_files(tmp_path) | more), tmp_path, stack)
 
 
 def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> None:
@@ -176,12 +160,12 @@ def test_a_limit_names_the_secret_that_uses_the_most(start: Start) -> None:
     overload(victim, b"a/2")
     teams.server.logs("limit_reached resource=held_keys limit=5 top_secret=b top_count=3")
 
-    wait_for(victim, b"a/1", 3)
-    wait_for(ops, b"b/1", 2)
-    wait_for(ops, b"b/2", 1)
+    add_waiters(victim, b"a/1", 3)
+    add_waiters(ops, b"b/1", 2)
+    add_waiters(ops, b"b/2", 1)
     overload(victim, b"a/1")
     teams.server.logs("limit_reached resource=waiters_per_key limit=3 top_secret=a top_count=3")
-    wait_for(ops, b"b/2", 1)
+    add_waiters(ops, b"b/2", 1)
     overload(victim, b"a/1")
     teams.server.logs("limit_reached resource=waiters limit=7 top_secret=ops top_count=4")
     assert "the-secret" not in teams.server.log

@@ -62,7 +62,7 @@ def without(members: str, slot: int) -> str:
     return ",".join(parts)
 
 
-def test_both_exit_and_stay_out(cluster: Cluster) -> None:
+def test_a_node_and_its_copy_both_exit_and_stay_out(cluster: Cluster) -> None:
     with clone(cluster) as copy:
         assert_both_stay_out(cluster, copy)
     eventually(

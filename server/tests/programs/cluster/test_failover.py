@@ -30,7 +30,7 @@ def cluster(program: list[str]) -> Iterator[Cluster]:
         yield running
 
 
-def test_the_log_promises_no_more_than_there_is(cluster: Cluster) -> None:
+def test_the_start_log_says_that_serving_needs_a_majority(cluster: Cluster) -> None:
     node = cluster.nodes[0]
     eventually(lambda: "in_cluster fingerprint=" in node.log, "the cluster was to be named")
     assert "will serve clients as soon as a majority of the nodes is running" in node.log
@@ -96,7 +96,7 @@ def test_without_a_majority_nobody_is_ready(cluster: Cluster) -> None:
 
 
 @only_ticketingd("The harness's cluster cases do this with the Python server.")
-def test_all_killed_at_once_come_back_with_all(cluster: Cluster) -> None:
+def test_a_cluster_that_is_killed_at_once_loses_nothing(cluster: Cluster) -> None:
     with ticketing.sync.connect(cluster.url, secret=SECRET) as client:
         held = client.acquire("held", lease=600.0)
         for slot in range(3):

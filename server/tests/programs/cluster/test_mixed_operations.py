@@ -15,7 +15,7 @@ from ticketing_server.raft.timing import Timing
 
 from tests.patience import readiness, wait_until_ready
 from tests.programs.admin_tool import PYTHON_TOOL, at, give_lead
-from tests.programs.console.test_status_page import masked
+from tests.programs.console.console_api import masked
 from tests.programs.marks import starts_both
 from tests.programs.servers import PYTHON, Cluster, Server, status
 from tools.builds.environments import ROOT

@@ -13,8 +13,7 @@ from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import Tool, back_up
-from tests.programs.durable.test_lost_data import extend
-from tests.programs.durable_servers import answer, write_lone_voter
+from tests.programs.durable_servers import answer, extend, write_lone_voter
 from tests.programs.servers import Cluster, Server, status
 
 FAR_TOKEN = 5_000_000_000_000_000_000

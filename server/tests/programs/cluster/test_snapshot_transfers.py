@@ -2,48 +2,24 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from ticketing_conformance.polling import eventually
 from ticketing_server.peers import frames
 from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
-from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import answer, outrun_the_trailing_log
 from tests.programs.linked_cluster import LinkedCluster
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import ADMIN, Cluster, Server, status
+from tests.programs.snapshot_damage import EACH_DAMAGE, stored_snapshot
 
 pytestmark = pytest.mark.slow
 
 TRICKLE_S = 20.0
 """How long a slow snapshot takes, which is longer than a leader waits for one that is silent."""
-
-
-def flip(file: Path) -> None:
-    data = bytearray(file.read_bytes())
-    data[len(data) // 2] ^= 1
-    file.write_bytes(data)
-
-
-def cut_short(file: Path) -> None:
-    file.write_bytes(file.read_bytes()[:-1])
-
-
-SPOILS = pytest.mark.parametrize("spoil", [flip, cut_short, Path.unlink])
-
-
-def stored_snapshot(server: Server, folder: Path) -> Path:
-    """Take a snapshot, and return its file once the server no longer has it in memory."""
-    back_up(server, folder.with_name("first backup"))
-    counted = re.compile(r"\nticketing_snapshot_duration_seconds_count [1-9]")
-    eventually(lambda: counted.search(server.get("/metrics")), "it is stored")
-    (file,) = folder.glob("snapshot-*")
-    return file
 
 
 @pytest.fixture
@@ -68,7 +44,7 @@ def leave_only(cluster: Cluster, leader: Server) -> None:
 
 
 @sampled_in_python("tests/driver/test_node_driver.py has each kind of damage.")
-@SPOILS
+@EACH_DAMAGE
 def test_a_leader_replaces_a_bad_file_from_memory(
     spoil: Callable[[Path], None], behind: tuple
 ) -> None:

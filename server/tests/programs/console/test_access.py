@@ -25,7 +25,7 @@ FAR = "192.0.2.1"
 IN_NAMESPACE = f'ip link set lo up && ip address add {FAR} dev lo && exec "$@"'
 
 
-def socket_beside(pid: int) -> socket.socket:
+def socket_in_namespace_of(pid: int) -> socket.socket:
     """Return a socket in the network namespace of a process."""
 
     def enter() -> socket.socket:
@@ -64,7 +64,9 @@ class Pages:
             self._servers[local] = self._stack.enter_context(closing(server))
             server.start()
         server = self._servers[local]
-        made = self._stack.enter_context(socket.socket() if local else socket_beside(server.pid))
+        made = self._stack.enter_context(
+            socket.socket() if local else socket_in_namespace_of(server.pid)
+        )
         made.settimeout(WAIT_S)
         made.connect((host, server.address_of("http-listen")[1]))
         return made
@@ -139,7 +141,7 @@ class TestHost:
         assert b"\x1b" not in body
 
 
-def test_what_is_not_there(pages: Pages) -> None:
+def test_an_unknown_path_is_not_found(pages: Pages) -> None:
     assert pages.get("/admin").status == 404
     assert pages.get("/../etc/passwd").status == 404
 

@@ -2,34 +2,16 @@
 
 from __future__ import annotations
 
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
-from urllib.parse import urlencode, urlsplit
 
 import pytest
 import ticketing.sync
-from ticketing_conformance.polling import WAIT_S, eventually
+from ticketing_conformance.polling import eventually
 
 from tests.patience import wait_until_ready
-from tests.programs.console.test_data import get
+from tests.programs.console.console_api import SECRET, get, post
 from tests.programs.servers import CONSOLE, Server, gauge, running_cluster
-
-SECRET = "secret-of-the-operators"
-
-
-def post(
-    server: Server, name: str, secret: str = SECRET, origin: str | None = None, **query: Any
-) -> tuple[int, str]:
-    """Request an action as the console does, and return the response's status and body."""
-    host = urlsplit(server.http_url).netloc
-    headers = {"Authorization": f"Bearer {secret}", "Origin": origin or f"http://{host}"}
-    connection = HTTPConnection(host, timeout=WAIT_S)
-    connection.request("POST", f"/console/{name}?{urlencode(query)}", headers=headers)
-    answer = connection.getresponse()
-    text = answer.read().decode().strip()
-    connection.close()
-    return answer.status, text
 
 
 @pytest.fixture

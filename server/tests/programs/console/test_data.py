@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from typing import Any
 from urllib.error import HTTPError
-from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
 import pytest
@@ -14,6 +12,7 @@ from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
+from tests.programs.console.console_api import get
 from tests.programs.flood import acquire, flooder
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import CONSOLE, Server, running_cluster
@@ -24,13 +23,6 @@ def refusal(url: str, data: bytes | None = None, **headers: str) -> tuple[int, s
         urlopen(Request(url, data, headers), timeout=WAIT_S).close()
     with caught.value as answer:
         return answer.code, answer.read().decode()
-
-
-def get(server: Server, name: str, **query: Any) -> dict[str, Any]:
-    url = f"{server.http_url}/console/{name}?{urlencode(query)}"
-    with urlopen(url, timeout=WAIT_S) as answer:
-        found: dict[str, Any] = json.load(answer)
-    return found
 
 
 def test_keys_and_their_queues(program: list[str]) -> None:
@@ -118,7 +110,7 @@ def test_there_is_no_console_unless_it_is_asked_for(
         assert "--admin-secret-file has no effect" in server.log
 
 
-def test_a_token_asks_for_it_too(program: list[str], tmp_path: Path) -> None:
+def test_setting_a_token_turns_the_console_on(program: list[str], tmp_path: Path) -> None:
     for name in ("token", "admin"):
         (tmp_path / name).write_text(f"the-{name}-of-the-operators")
     files = {"http_token_file": f"{tmp_path}/token", "admin_secret_file": f"{tmp_path}/admin"}

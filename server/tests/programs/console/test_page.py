@@ -6,9 +6,11 @@ import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from struct import pack
 from typing import Any
 
 import pytest
+import ticketing.sync
 from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.driver.logger import escape, readable
 from ticketing_server.protocol import constants_gen as c
@@ -31,6 +33,8 @@ TITLES = {
     "keys/orders%2F42": "orders/42",
     "cluster": "Cluster",
 }
+SHARED_KEY = "orders/42"
+HOLDER_NAMES = ["請求 サービス", "<img src=x>\u202e\u00adx", "שירות חיוב", "müller-café"]
 HELD, WAITERS = 10_000, 1_000
 PATIENCE_MS = 1_000 * WAIT_S
 PAGE_PIXELS_MAX = 6_500
@@ -77,7 +81,7 @@ def patient_server(program: list[str], **settings: str) -> Server:
     return Server(program, **CONSOLE, keepalive="1h", **settings)
 
 
-class Opened:
+class BrowserPage:
     """A browser page and the errors that occurred on it."""
 
     def __init__(self, browser: Any, url: str, width: int = 1440, scheme: str = "light") -> None:
@@ -151,12 +155,12 @@ def test_every_node_shows_all_keys_and_queues(
         for slot, node in enumerate(cluster.nodes):
             schemes = ("dark", "light") if slot % 2 else ("light", "dark")
             for width, scheme in zip((1440, 375), schemes, strict=True):
-                opened = Opened(browser, node.http_url, width, scheme)
+                opened = BrowserPage(browser, node.http_url, width, scheme)
                 check_views(opened, has_axe=slot == cluster.leader())
                 opened.close()
 
 
-def check_views(opened: Opened, *, has_axe: bool) -> None:
+def check_views(opened: BrowserPage, *, has_axe: bool) -> None:
     page = opened.show("")
     sync_api.expect(page.locator("#view h1")).to_contain_text("All 3 nodes are up")
     assert "700" in rows(page)["orders/42"]
@@ -199,7 +203,7 @@ def check_form(page: Any, *, has_axe: bool) -> None:
         assert faults(page) == []
 
 
-def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
+def test_the_holder_of_a_key_is_found_and_released_in_three_clicks(
     program: list[str], browser: Any, secret_file: str
 ) -> None:
     held = {f"orders/{number}": f"holder-{number % 5}" for number in range(60)}
@@ -208,7 +212,7 @@ def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
         Server(program, **CONSOLE, admin_secret_file=secret_file) as server,
         locks_in_use(server.url, held, waiting),
     ):
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("")
         page.get_by_role("link", name="orders/42", exact=True).first.click()
         sync_api.expect(page.locator(".holder")).to_contain_text("holder-2")
@@ -223,7 +227,7 @@ def test_who_blocks_a_key_is_found_and_ended_in_three_clicks(
 
 
 @same_page
-def test_who_is_next_is_only_said_where_the_queue_begins(
+def test_only_the_first_page_of_a_queue_marks_the_next_waiter(
     program: list[str], browser: Any, secret_file: str
 ) -> None:
     with (
@@ -235,7 +239,7 @@ def test_who_is_next_is_only_said_where_the_queue_begins(
         for _ in range(101):
             waiter.acquire(b"orders/42", wait_ms=c.WAIT_MS_FOREVER)
         waiter.ping()
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("keys/orders%2F42")
         dialog = page.get_by_role("dialog")
         page.get_by_role("button", name="End ticket").click()
@@ -255,7 +259,7 @@ def test_keys_and_labels_stay_text(program: list[str], browser: Any) -> None:
         waiter = PlainClient(server.address, label="waiter-2;rust/1", client_id=2)
         waiter.acquire(EVIL_KEY, wait_ms=c.WAIT_MS_FOREVER)
         waiter.ping()
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("keys")
         page.get_by_role("link", name="onerror").click()
         sync_api.expect(page.locator(".holder")).to_contain_text(str(token))
@@ -276,7 +280,7 @@ def test_a_click_too_many_turns_only_one_page(program: list[str], browser: Any) 
     with patient_server(program) as server, PlainClient(server.address) as holder:
         for number in range(120):
             holder.hold(b"key-%03d" % number)
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("keys")
         pager = page.locator(".pager")
         # Click the button twice from JavaScript, so that both clicks happen before the server
@@ -295,7 +299,7 @@ def test_a_click_too_many_turns_only_one_page(program: list[str], browser: Any) 
 @same_page
 def test_skipping_to_the_content_keeps_the_view(program: list[str], browser: Any) -> None:
     with patient_server(program) as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("keys")
         page.locator(".skip").focus()
         page.keyboard.press("Enter")
@@ -317,7 +321,7 @@ def test_an_old_list_of_keys_says_how_old_it_is(
         route.fulfill(response=answer, json=answer.json() | {"age_s": 90})
 
     with patient_server(program) as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         opened.page.route(re.compile(r"/console/keys\?"), grow_old)
         page = opened.show(view)
         sync_api.expect(page.locator("#view")).to_contain_text("as of 1 min 30 s ago")
@@ -330,7 +334,7 @@ def test_an_old_list_of_keys_says_how_old_it_is(
 @pytest.mark.parametrize("key", ["orders/42", "100%"])
 def test_a_link_to_a_key_may_be_decoded(program: list[str], browser: Any, key: str) -> None:
     with patient_server(program) as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         opened.page.goto(f"{server.http_url}/#/keys/{key}")
         sync_api.expect(opened.page.locator("#view h1")).to_have_text(key)
         opened.close()
@@ -342,7 +346,7 @@ def test_says_that_the_server_does_not_answer_and_dims_the_rest(
 ) -> None:
     server = Server(program, **CONSOLE)
     server.start()
-    opened = Opened(browser, server.http_url)
+    opened = BrowserPage(browser, server.http_url)
     page = opened.show("")
     opacity = "getComputedStyle(document.getElementById('view')).opacity"
     assert page.evaluate(opacity) == "1"
@@ -361,7 +365,7 @@ def test_a_proxy_that_cannot_reach_the_server_is_no_answer(
     program: list[str], browser: Any
 ) -> None:
     with patient_server(program) as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("")
         page.route(
             "**/console/overview*",
@@ -377,7 +381,7 @@ def test_a_proxy_that_cannot_reach_the_server_is_no_answer(
 @same_page
 def test_says_why_it_shows_nothing(program: list[str], browser: Any) -> None:
     with patient_server(program) as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         text = "Only this machine can see keys."
         refusal = {"status": 403, "content_type": "text/plain", "body": text}
         opened.page.route(re.compile(r"/console/\w+\?"), lambda route: route.fulfill(**refusal))
@@ -392,7 +396,7 @@ def test_asks_for_the_token(program: list[str], browser: Any, tmp_path: Path) ->
     token = tmp_path / "token"
     token.write_text("0123456789abcdef")
     with patient_server(program, http_token_file=str(token)) as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         opened.page.clock.install()
         opened.page.goto(server.http_url)
         opened.page.get_by_label("Token").fill("0123456789")
@@ -418,7 +422,7 @@ def test_a_search_is_kept_in_the_url_and_opens_on_enter(program: list[str], brow
     ):
         for key in ("eu/注文/42", "注文/42", "注文/421"):
             holder.hold(key.encode())
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         page = opened.show("keys")
         page.get_by_label("Search keys").fill("billing")
         sync_api.expect(page.locator(".count")).to_contain_text("3 keys with “billing”")
@@ -443,7 +447,7 @@ def test_a_search_is_kept_in_the_url_and_opens_on_enter(program: list[str], brow
 @same_page
 def test_a_pause_of_grants_is_shown_with_the_keys(program: list[str], browser: Any) -> None:
     with patient_server(program, restart_grace="1h") as server:
-        opened = Opened(browser, server.http_url)
+        opened = BrowserPage(browser, server.http_url)
         for view in ("", "keys", "keys/orders%2F42"):
             body = opened.show(view).locator("body")
             sync_api.expect(body).to_contain_text("Grants are paused for another")
@@ -456,7 +460,7 @@ def test_a_follower_links_to_the_console_of_the_leader(program: list[str], brows
 
         def is_linked() -> bool:
             leader = cluster.leader(unanimous=True)
-            opened = Opened(browser, cluster.nodes[leader - 1].http_url)
+            opened = BrowserPage(browser, cluster.nodes[leader - 1].http_url)
             links = opened.show("keys").locator("#notices a")
             found = links.evaluate_all("links => links.map(link => link.href)")
             opened.close()
@@ -493,7 +497,7 @@ def test_a_follower_never_links_out_of_a_tunnel_or_tls(
             node["leader_console"] = "http://b.example:5228/"
             return route.fulfill(response=response, json=overview)
 
-        opened = Opened(browser, origin)
+        opened = BrowserPage(browser, origin)
         opened.context.route("**/*", answer)
         try:
             notices = opened.show("keys").locator("#notices")
@@ -503,3 +507,56 @@ def test_a_follower_never_links_out_of_a_tunnel_or_tls(
         finally:
             opened.context.unroute_all(behavior="ignoreErrors")
             opened.context.close()
+
+
+def test_one_of_many_holders_is_found_and_ended(
+    program: list[str], browser: Any, secret_file: str, tmp_path: Path
+) -> None:
+    with (
+        patient_server(program, admin_secret_file=secret_file) as server,
+        PlainClient(server.address, version=5, label="importer 1;go/1") as waiter,
+    ):
+        clients = [ticketing.sync.connect(server.url, name=name) for name in HOLDER_NAMES]
+        tickets = [
+            clients[at % 4].acquire(SHARED_KEY, shared=True, lease=3_600) for at in range(23)
+        ]
+        tickets += [client.acquire("converter", limit=5, lease=3_600) for client in clients]
+        waiter.acquire(SHARED_KEY.encode(), wait_ms=c.WAIT_MS_FOREVER)
+        waiter.send(
+            c.OP_ACQUIRE_LIMITED, pack("!QIIH", 9, 600_000, 60_000, 3) + SHARED_KEY.encode()
+        )
+        waiter.ping()
+        opened = BrowserPage(browser, server.http_url)
+        page = opened.show("keys")
+        assert "23 readers" in rows(page)[SHARED_KEY]
+        assert "4 of at most 5" in rows(page)["converter"]
+        page.screenshot(path=tmp_path / "keys.png")
+        page = opened.show("keys/orders%2F42")
+        names = page.locator(".holders .name").all_text_contents()
+        assert names[:4] == [
+            HOLDER_NAMES[0],
+            r"<img src=x>\xe2\x80\xae\xc2\xadx",
+            *HOLDER_NAMES[2:],
+        ]
+        assert page.locator("table").last.locator(".shared").all_text_contents() == [
+            "exclusive",
+            "limit 3",
+        ]
+        page.get_by_role("button", name="Next").click()
+        sync_api.expect(page.locator(".pager")).to_contain_text("21–23 of 23 holders")
+        for width in (375, 1440):
+            page.set_viewport_size({"width": width, "height": 900})
+            check_form(page, has_axe=width == 1440)
+            page.screenshot(path=tmp_path / f"holders-{width}.png")
+        page.get_by_role("button", name=f"End ticket {tickets[21].token}").click()
+        sync_api.expect(page.locator("dialog")).to_contain_text("22 other holders keep the key")
+        page.get_by_label("Reason").fill("it hangs")
+        page.get_by_label("Secret of an administrator").fill(SECRET)
+        page.keyboard.press("Enter")
+        sync_api.expect(page.locator(".pager")).to_contain_text("21–22 of 22 holders")
+        assert list(rows(page)) == [str(tickets[20].token), str(tickets[22].token)]
+        page.get_by_role("button", name="Previous").click()
+        sync_api.expect(page.locator(".pager")).to_contain_text("1–20 of 22 holders")
+        opened.close()
+        for client in clients:
+            client.close()

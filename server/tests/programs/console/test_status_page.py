@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
 import pytest
@@ -16,6 +15,7 @@ from ticketing_server.web.status import ITEMS_MAX
 
 from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
+from tests.programs.console.console_api import masked
 from tests.programs.flood import acquire, flooder, share
 from tests.programs.marks import only_ticketingd, starts_both
 from tests.programs.servers import PYTHON, Server, status
@@ -36,18 +36,6 @@ QUERIES = (
 
 def serving(program: list[str], **settings: str) -> Server:
     return Server(program, http_host="locks", keepalive="1h", **settings)
-
-
-def masked(value: Any, *names: str) -> Any:
-    """Return JSON in which only the types remain of the times and of the named fields."""
-    if isinstance(value, list):
-        return [masked(item, *names) for item in value]
-    if not isinstance(value, dict):
-        return value
-    return {
-        name: type(item) if name in names or name.endswith("_s") else masked(item, *names)
-        for name, item in value.items()
-    }
 
 
 @starts_both

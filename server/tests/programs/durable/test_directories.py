@@ -20,11 +20,11 @@ from ticketing_server.protocol import formats_gen as f
 from tests.patience import wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool
-from tests.programs.durable.test_directory_advice import write_newer
+from tests.programs.durable.newer_formats import write_newer
 from tests.programs.durable_servers import answer, contents, durable, holder_tokens
 from tests.programs.flood import release
 from tests.programs.marks import starts_both
-from tests.programs.released import test_released
+from tests.programs.released import released_data
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
 from tools.builds.released import COMMITS
 from tools.release.fixtures import FIXTURES, SETTINGS, access_settings, secret_of
@@ -101,7 +101,7 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 def test_a_damaged_or_stopped_directory(
     damage: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    test_released.unpack(COMMITS[-1], "durable", tmp_path, 1)
+    released_data.unpack(COMMITS[-1], "durable", tmp_path, 1)
     DAMAGE[damage](tmp_path)
     before = contents(tmp_path)
     assert both_refuse(program, tmp_path, tmp_path, capsys)[0] == 4
@@ -174,7 +174,7 @@ def test_a_nested_or_mistyped_path(
     new: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "data" / "empty").mkdir(parents=True)
-    test_released.unpack(COMMITS[-1], "durable", tmp_path / "data", 1)
+    released_data.unpack(COMMITS[-1], "durable", tmp_path / "data", 1)
     (tmp_path / "link").symlink_to(tmp_path / "data" / "empty")
     (tmp_path / "file").touch()
     before = contents(tmp_path)
@@ -194,7 +194,7 @@ def test_a_link_that_leads_nowhere(program: list[str], tmp_path: Path) -> None:
 def test_the_directory_of_a_cluster_node(
     name: str, nodes: int, program: list[str], tmp_path: Path
 ) -> None:
-    test_released.unpack(COMMITS[-1], name, tmp_path, nodes)
+    released_data.unpack(COMMITS[-1], name, tmp_path, nodes)
     code, text = refusal(PYTHON, tmp_path / "0")
     assert code == 4
     for words in ([], ["--check"]):
@@ -209,7 +209,7 @@ def test_missing_permissions(name: str, program: list[str], tmp_path: Path) -> N
     if plain and subprocess.run([*plain, "true"]).returncode:
         pytest.skip("root may write any file, and user namespaces are unavailable")
     if name != ".":
-        test_released.unpack(COMMITS[-1], "durable", tmp_path, 1)
+        released_data.unpack(COMMITS[-1], "durable", tmp_path, 1)
         (tmp_path / "lock").touch()
     (tmp_path / name).chmod(0o500 if name == "." else 0)
     expected = refusal([*plain, *PYTHON], tmp_path)
@@ -315,14 +315,14 @@ def test_a_data_directory_adds_the_same_metrics(program: list[str], tmp_path: Pa
 
 @starts_both
 @pytest.mark.parametrize("name", ["durable", "backup"])
-@pytest.mark.parametrize("commit", test_released.WRITERS)
+@pytest.mark.parametrize("commit", released_data.WRITERS)
 def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
     program: list[str], tool: Tool, commit: str, name: str, tmp_path: Path
 ) -> None:
-    path, expected = tmp_path / "data", test_released.EXPECTED[commit][name]
+    path, expected = tmp_path / "data", released_data.EXPECTED[commit][name]
     path.mkdir()
     if name == "durable":
-        test_released.unpack(commit, name, path, 1)
+        released_data.unpack(commit, name, path, 1)
     else:
         words = ["--snapshot", str(FIXTURES / commit / name), "--data-dir", str(path)]
         assert tool.run(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
@@ -346,7 +346,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
         client.socket.sendall(release(2, token, b"new"))
         assert client.read_frame()[0] == c.REPLY_RELEASED
     with durable(PYTHON, path, **SETTINGS, **access) as reference:
-        test_released.expect(commit, name, reference.url, lambda: reference)
+        released_data.expect(commit, name, reference.url, lambda: reference)
 
 
 @starts_both

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import struct
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,22 +14,14 @@ from ticketing_server.protocol import constants_gen as c
 from tests.patience import readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, at, back_up
-from tests.programs.durable_servers import answer, durable, inspect
-from tests.programs.flood import CLIENT_IDS, flooder
+from tests.programs.durable_servers import answer, durable, extend, inspect
+from tests.programs.flood import flooder
 from tests.programs.marks import sampled_in_python
 from tests.programs.servers import ADMIN, CONSOLE, Cluster, Server, run, status
 from tests.programs.system_faults import SystemFaults
 
 
-def extend(server: Server, key: bytes, token: int) -> int:
-    with PlainClient(server.address, client_id=next(CLIENT_IDS)) as client:
-        client.send(c.OP_EXTEND, struct.pack("!QQI", 1, token, 1_000) + key)
-        kind = client.read_frame()[0]
-        client.ping()
-    return kind
-
-
-def made(program: list[str], path: Path) -> Path:
+def make_data_dir(program: list[str], path: Path) -> Path:
     path.mkdir(parents=True)
     with Server(program, data_dir=str(path)) as server:
         wait_until_ready(server)
@@ -43,7 +34,7 @@ class TestNestedDirectories:
     def test_none_is_created_inside_or_directly_above_another(
         self, program: list[str], new: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
     ) -> None:
-        old, path = made(program, tmp_path / "data"), str(tmp_path / new)
+        old, path = make_data_dir(program, tmp_path / "data"), str(tmp_path / new)
         (old / "empty").mkdir()
         (tmp_path / "link").symlink_to(old / "empty")
         with Server(program, data_dir=str(old), admin_listen="127.0.0.1:0") as server:
@@ -60,8 +51,8 @@ class TestNestedDirectories:
         assert sorted(tmp_path.rglob("*")) == before
 
     def test_those_that_exist_keep_opening(self, program: list[str], tmp_path: Path) -> None:
-        outer = made(program, tmp_path / "outer")
-        inner = made(program, tmp_path / "inner").rename(outer / "node0")
+        outer = make_data_dir(program, tmp_path / "outer")
+        inner = make_data_dir(program, tmp_path / "inner").rename(outer / "node0")
         for path in (outer, inner):
             with Server(program, data_dir=str(path)) as server:
                 assert answer(server, b"key") == c.REPLY_GRANTED
@@ -70,7 +61,7 @@ class TestNestedDirectories:
         self, program: list[str], tmp_path: Path
     ) -> None:
         (tmp_path / "identity").write_text("a key for ssh")
-        made(program, tmp_path / "data")
+        make_data_dir(program, tmp_path / "data")
 
 
 def remove_files(path: Path) -> None:
@@ -168,7 +159,7 @@ class TestNewData:
 
     def test_a_server_with_data_does_not_pause(self, program: list[str], tmp_path: Path) -> None:
         with Server(
-            program, data_dir=str(made(program, tmp_path / "data")), restart_grace="1h"
+            program, data_dir=str(make_data_dir(program, tmp_path / "data")), restart_grace="1h"
         ) as server:
             assert answer(server, b"key") == c.REPLY_GRANTED
 

@@ -81,14 +81,16 @@ class TestDataDirRefused:
         assert done.returncode == 4, done
         return done.stderr
 
-    def test_one_that_is_in_use(self, program: list[str], tmp_path: Path) -> None:
+    def test_a_directory_that_is_in_use(self, program: list[str], tmp_path: Path) -> None:
         with Server(program, data_dir=str(tmp_path)):
             assert "is in use by another process" in self.refusal(
                 program, "--data-dir", str(tmp_path)
             )
             assert "is in use" in self.refusal(program, "--data-dir", str(tmp_path), "--check")
 
-    def test_one_of_another_place(self, program: list[str], tmp_path: Path) -> None:
+    def test_a_single_servers_directory_given_to_a_cluster_node(
+        self, program: list[str], tmp_path: Path
+    ) -> None:
         with Server(program, data_dir=str(tmp_path)):
             pass
         nodes = ",".join(f"127.0.0.1:{at}/127.0.0.1:{at + 3}" for at in (7_001, 7_002, 7_003))
@@ -112,7 +114,7 @@ class TestDataDirRefused:
         assert last_line.startswith(f"{program_name(program)}: --peer-listen 127.0.0.1:{port}: ")
         assert "Traceback" not in done.stderr
 
-    def test_one_that_is_damaged(self, program: list[str], tmp_path: Path) -> None:
+    def test_a_directory_that_is_damaged(self, program: list[str], tmp_path: Path) -> None:
         with Server(program, data_dir=str(tmp_path)):
             pass
         path = tmp_path / "identity"

@@ -9,33 +9,33 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.polling import eventually
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
-from ticketing_server.testing import Certificates, make_certificates
+from ticketing_server.testing import make_certificates
 
-from tests.programs.hand_made_peer import Beside
+from tests.programs.hand_made_peer import NodeWithPeer
 from tests.programs.marks import sampled_in_python
+from tests.programs.peers.dialling import NAME, tls_flags
 from tests.programs.servers import CLUSTER_SECRET, PYTHON, Server
 from tests.programs.system_faults import HANG, SystemFaults
 
 pytestmark = pytest.mark.slow_in_python
 
-NAME = "b.example"
 FAILED = f"the DNS look-up of {NAME} failed: Temporary failure in name resolution"
 
 
 @pytest.fixture
-def named(program: list[str], stack: ExitStack, tmp_path: Path) -> Beside:
+def named(program: list[str], stack: ExitStack, tmp_path: Path) -> NodeWithPeer:
     """A node that knows its peer only as `NAME`."""
-    return Beside(program, stack, tmp_path, 0, NAME)
+    return NodeWithPeer(program, stack, tmp_path, 0, NAME)
 
 
 @pytest.fixture
-def dns(named: Beside, tmp_path: Path) -> SystemFaults:
+def dns(named: NodeWithPeer, tmp_path: Path) -> SystemFaults:
     faults = SystemFaults(tmp_path / "faults", named.node)
     faults.resolve(NAME, "127.0.0.1")
     return faults
 
 
-def test_a_look_up_may_take_longer_than_dialling(named: Beside, dns: SystemFaults) -> None:
+def test_a_look_up_may_take_longer_than_dialling(named: NodeWithPeer, dns: SystemFaults) -> None:
     dns.resolve(NAME, HANG)
     named.node.start()
     named.logs("peer_dns", f"look-up of {NAME} is taking over 1 s; check the name servers")
@@ -45,7 +45,7 @@ def test_a_look_up_may_take_longer_than_dialling(named: Beside, dns: SystemFault
 
 
 def test_a_look_up_that_hangs_delays_neither_dialling_nor_stopping(
-    named: Beside, dns: SystemFaults
+    named: NodeWithPeer, dns: SystemFaults
 ) -> None:
     named.listener.listen()
     named.node.start()
@@ -60,7 +60,7 @@ def test_a_look_up_that_hangs_delays_neither_dialling_nor_stopping(
     assert named.node.terminate() == 0
 
 
-def test_the_last_address_is_used_if_look_ups_fail(named: Beside, dns: SystemFaults) -> None:
+def test_the_last_address_is_used_if_look_ups_fail(named: NodeWithPeer, dns: SystemFaults) -> None:
     named.node.start()
     control, _ = named.pair()
     dns.resolve(NAME)
@@ -70,7 +70,7 @@ def test_the_last_address_is_used_if_look_ups_fail(named: Beside, dns: SystemFau
 
 
 def test_a_name_that_never_resolved_is_logged_once_and_tried_again(
-    named: Beside, dns: SystemFaults
+    named: NodeWithPeer, dns: SystemFaults
 ) -> None:
     dns.resolve(NAME)
     named.node.start()
@@ -84,7 +84,7 @@ def test_a_name_that_never_resolved_is_logged_once_and_tried_again(
 @pytest.mark.parametrize("is_slow", [False, True])
 @pytest.mark.needs_loopback_range
 def test_a_changed_record_is_followed_to_each_of_its_addresses(
-    is_slow: bool, named: Beside, dns: SystemFaults
+    is_slow: bool, named: NodeWithPeer, dns: SystemFaults
 ) -> None:
     dns.resolve(NAME, "127.0.0.2")
     named.node.start()
@@ -96,20 +96,15 @@ def test_a_changed_record_is_followed_to_each_of_its_addresses(
     named.pair()
 
 
-def tls_flags(own: Certificates, trusted: Certificates) -> list[str]:
-    files = {"cert": own.server_cert, "key": own.server_key, "ca": trusted.ca}
-    return [f"--peer-tls-{name}={path}" for name, path in files.items()]
-
-
-def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> Server:
+def python_peer(stack: ExitStack, rig: NodeWithPeer, arguments: list[str]) -> Server:
     """Start a real node in slot 1."""
-    beside.listener.close()
+    rig.listener.close()
     peer = Server(
         PYTHON,
         env={CLUSTER_SECRET_ENV: CLUSTER_SECRET},
-        cluster=beside.members.replace(NAME, "127.0.0.1"),
+        cluster=rig.members.replace(NAME, "127.0.0.1"),
         slot="1",
-        data_dir=str(beside.data.with_name("peer")),
+        data_dir=str(rig.data.with_name("peer")),
     )
     peer.arguments = arguments
     stack.enter_context(closing(peer)).start()
@@ -118,7 +113,7 @@ def python_peer(stack: ExitStack, beside: Beside, arguments: list[str]) -> Serve
 
 @pytest.mark.needs_loopback_range
 def test_a_certificate_must_contain_the_name_not_its_address(
-    stack: ExitStack, named: Beside, dns: SystemFaults, tmp_path: Path
+    stack: ExitStack, named: NodeWithPeer, dns: SystemFaults, tmp_path: Path
 ) -> None:
     files = make_certificates(tmp_path)
     dns.resolve(NAME, "127.0.0.1", "127.0.0.2")
@@ -163,11 +158,11 @@ def test_tls_needs_one_authority_at_both_ends(
     (tmp_path / "foreign").mkdir()
     good, foreign = make_certificates(tmp_path), make_certificates(tmp_path / "foreign")
     flags = {"none": [], "good": tls_flags(good, good), "foreign": tls_flags(foreign, good)}
-    beside = Beside(program, stack, tmp_path, slot)
-    beside.node.arguments = flags[own]
-    peer = python_peer(stack, beside, flags[theirs])
-    beside.node.start()
-    beside.logs(event, text)
+    rig = NodeWithPeer(program, stack, tmp_path, slot)
+    rig.node.arguments = flags[own]
+    peer = python_peer(stack, rig, flags[theirs])
+    rig.node.start()
+    rig.logs(event, text)
     said = "peer_up" if event == "peer_up" else " peer_.*(TLS|handshake)"
     eventually(lambda: re.search(said, peer.log), "the peer logs it too")
-    assert bool(beside.lines("peer_up")) == (event == "peer_up")
+    assert bool(rig.lines("peer_up")) == (event == "peer_up")

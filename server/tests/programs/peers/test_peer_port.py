@@ -31,25 +31,32 @@ from ticketing_server.raft.messages import (
 from tests.patience import wait_until_ready
 from tests.programs.durable_servers import write_lone_voter
 from tests.programs.flood import memory_bytes
-from tests.programs.hand_made_peer import CARD, Beside
+from tests.programs.hand_made_peer import CARD, NodeWithPeer
 from tests.programs.marks import sampled_in_python
 
 OTHER_CLUSTER = b"o" * 16
 EITHER_END = pytest.mark.parametrize("unstarted", [0, 2], ids=["dials", "accepts"], indirect=True)
-SNAPSHOT = Snapshot(5, 4, 3, Configuration(OTHER_CLUSTER, ((1, CARD.node_id),), 3))
-OFFER = frames.encode_snapshot(InstallSnapshot(0, 0, 6, SNAPSHOT, 1), 3)
+SNAPSHOT = Snapshot(
+    index=5,
+    term=4,
+    stamp=3,
+    configuration=Configuration(OTHER_CLUSTER, ((1, CARD.node_id),), slots=3),
+)
+OFFER = frames.encode_snapshot(
+    InstallSnapshot(sender=0, to=0, term=6, snapshot=SNAPSHOT, round=1), size=3
+)
 
 
 @pytest.fixture
-def unstarted(program: list[str], request, tmp_path: Path) -> Iterator[Beside]:
+def unstarted(program: list[str], request, tmp_path: Path) -> Iterator[NodeWithPeer]:
     with ExitStack() as stack:
-        made = Beside(program, stack, tmp_path, getattr(request, "param", 2))
+        made = NodeWithPeer(program, stack, tmp_path, getattr(request, "param", 2))
         yield made
         assert made.node.terminate() == made.exit_code
 
 
 @pytest.fixture
-def empty(unstarted: Beside) -> Beside:
+def empty(unstarted: NodeWithPeer) -> NodeWithPeer:
     # Otherwise, only one of the node's two connections might arrive, and it would close that one.
     unstarted.listener.listen()
     unstarted.node.start()
@@ -57,7 +64,7 @@ def empty(unstarted: Beside) -> Beside:
 
 
 @pytest.fixture
-def founded(unstarted: Beside) -> Beside:
+def founded(unstarted: NodeWithPeer) -> NodeWithPeer:
     """The only voter of its cluster."""
     write_lone_voter(unstarted.data, unstarted.slot)
     unstarted.node.start()
@@ -66,7 +73,7 @@ def founded(unstarted: Beside) -> Beside:
 
 
 @EITHER_END
-def test_a_pair_comes_back_after_the_peer_restarted(empty: Beside) -> None:
+def test_a_pair_comes_back_after_the_peer_restarted(empty: NodeWithPeer) -> None:
     control, bulk = empty.pair()
     card = control.handshake.peer
     assert (card.slot, card.slots, card.is_empty, card.cluster_id) == (empty.slot, 3, True, b"")
@@ -91,8 +98,8 @@ def test_a_pair_comes_back_after_the_peer_restarted(empty: Beside) -> None:
     ],
     ids=["secret", "size", "slot", "table", "protocol"],
 )
-def test_who_does_not_belong_is_refused_on_both_sides(
-    card: dict, reason: str, empty: Beside
+def test_a_mismatched_peer_is_refused_on_both_sides(
+    card: dict, reason: str, empty: NodeWithPeer
 ) -> None:
     end = empty.open(CONTROL, **card)
     with pytest.raises(PeerRefused) as refused:
@@ -105,7 +112,7 @@ def test_who_does_not_belong_is_refused_on_both_sides(
 
 
 @EITHER_END
-def test_a_peer_that_joins_another_cluster_is_left(founded: Beside) -> None:
+def test_a_peer_that_joins_another_cluster_is_left(founded: NodeWithPeer) -> None:
     control, _ = founded.pair()
     control.send(frame(frames.IDENTITY, b"\0", OTHER_CLUSTER))
     control.wait_until_closed()
@@ -116,7 +123,7 @@ def test_a_peer_that_joins_another_cluster_is_left(founded: Beside) -> None:
 
 
 @EITHER_END
-def test_an_old_node_is_refused_once_the_table_version_has_risen(founded: Beside) -> None:
+def test_an_old_node_is_refused_once_the_table_version_has_risen(founded: NodeWithPeer) -> None:
     """REQ-UPGRADE-NEVERBACK, whichever node dials."""
     risen = f"\nticketing_table_version {TABLE_VERSION}"
     eventually(lambda: risen in founded.node.get("/metrics"), "the version rises")
@@ -129,17 +136,17 @@ def test_an_old_node_is_refused_once_the_table_version_has_risen(founded: Beside
 
 
 @pytest.mark.parametrize("is_shaking_hands", [False, True])
-def test_a_new_identity_is_sent_to_every_peer(is_shaking_hands: bool, empty: Beside) -> None:
+def test_a_new_identity_is_sent_to_every_peer(is_shaking_hands: bool, empty: NodeWithPeer) -> None:
     ends = [empty.open(channel) for channel in (CONTROL, BULK)]
     for end in ends:
         end.send(end.handshake.receive(end.read()))
     for end in () if is_shaking_hands else ends:
         end.shake_hands()
     leader, bulk = empty.pair(slot=0, node_id=10, is_empty=False, cluster_id=OTHER_CLUSTER)
-    first = founding_entry(Configuration(OTHER_CLUSTER, ((0, 10), (1, 20), (2, 30)), 3))
-    bulk.send(frames.encode(Append(0, 0, first.term, 0, 0, (first,), 1, 1)))
+    first = founding_entry(Configuration(OTHER_CLUSTER, ((0, 10), (1, 20), (2, 30)), slots=3))
+    bulk.send(first_append(first, commit=1))
     leader.read(frames.APPEND_REPLY)
-    leader.send(frames.encode(Heartbeat(0, 0, first.term, 1, 2)))
+    leader.send(frames.encode(Heartbeat(sender=0, to=0, term=first.term, commit=1, round=2)))
     leader.read(frames.HEARTBEAT_REPLY)
     for end in ends:
         end.shake_hands()
@@ -148,14 +155,14 @@ def test_a_new_identity_is_sent_to_every_peer(is_shaking_hands: bool, empty: Bes
         pass
 
 
-def test_what_is_sent_before_the_pair_is_up_is_answered(empty: Beside) -> None:
+def test_what_is_sent_before_the_pair_is_up_is_answered(empty: NodeWithPeer) -> None:
     control = empty.open(CONTROL).shake_hands()
     control.send(frame(frames.ECHO, bytes(16)))
     empty.open(BULK).shake_hands()
     assert control.read(frames.ECHO_REPLY).body == bytes(16)
 
 
-def test_half_a_pair_may_neither_stay_nor_flood(empty: Beside) -> None:
+def test_half_a_pair_may_neither_stay_nor_flood(empty: NodeWithPeer) -> None:
     patient = empty.open(CONTROL, pair=1).shake_hands()
     flooding = empty.open(BULK, pair=2).shake_hands()
     flooding.send(frame(frames.PING) * 2_000)
@@ -173,8 +180,8 @@ def test_half_a_pair_may_neither_stay_nor_flood(empty: Beside) -> None:
     ],
     ids=["another node", "an old release's copy"],
 )
-def test_a_slot_is_not_taken_from_who_is_there(
-    first: dict, second: dict, reason: str, empty: Beside
+def test_a_connected_peer_keeps_its_slot_against_a_newcomer(
+    first: dict, second: dict, reason: str, empty: NodeWithPeer
 ) -> None:
     control, _ = empty.pair(**first)
     double = empty.open(CONTROL, run=2, **second).shake_hands()
@@ -186,11 +193,26 @@ def test_a_slot_is_not_taken_from_who_is_there(
     empty.pair(run=2, **second)
 
 
-def test_a_node_that_is_told_it_was_copied_exits(founded: Beside) -> None:
-    founded.pair()[0].send(frames.encode(Reverted(0, 0, COPIED_TERM)))
+def test_a_node_that_is_told_it_was_copied_exits(founded: NodeWithPeer) -> None:
+    founded.pair()[0].send(frames.encode(Reverted(sender=0, to=0, term=COPIED_TERM)))
     founded.exit_code = 4
     founded.node.wait()
     assert "was copied" in founded.node.log
+
+
+def first_append(entry: Entry, *, commit: int) -> bytes:
+    """Encode an append with a log's first entry. The frame omits the sender and the receiver."""
+    append = Append(
+        sender=0,
+        to=0,
+        term=entry.term,
+        prev_index=0,
+        prev_term=0,
+        entries=(entry,),
+        commit=commit,
+        round=1,
+    )
+    return frames.encode(append)
 
 
 def is_closed(sock: socket.socket) -> bool:
@@ -199,7 +221,7 @@ def is_closed(sock: socket.socket) -> bool:
     return True
 
 
-def test_strangers_are_closed_and_bother_nobody(empty: Beside) -> None:
+def test_strangers_are_closed_and_bother_nobody(empty: NodeWithPeer) -> None:
     control, _ = empty.pair()
     for said, event, text in (
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "peer_refused", "doesn't come from a node"),
@@ -216,7 +238,7 @@ def test_strangers_are_closed_and_bother_nobody(empty: Beside) -> None:
 
 
 @pytest.mark.needs_proc
-def test_connections_without_a_proof_are_limited_and_shut_no_peer_out(empty: Beside) -> None:
+def test_connections_without_a_proof_are_limited_and_shut_no_peer_out(empty: NodeWithPeer) -> None:
     def sockets() -> int:
         return len(list(Path(f"/proc/{empty.node.pid}/fd").iterdir()))
 
@@ -241,7 +263,7 @@ def test_connections_without_a_proof_are_limited_and_shut_no_peer_out(empty: Bes
     ],
     ids=["crc", "length", "kind", "append", "echo", "identity", "file"],
 )
-def test_a_bad_frame_ends_only_its_pair(data: bytes, reason: str, empty: Beside) -> None:
+def test_a_bad_frame_ends_only_its_pair(data: bytes, reason: str, empty: NodeWithPeer) -> None:
     control, bulk = empty.pair()
     bulk.send(data)
     control.wait_until_closed()
@@ -249,7 +271,7 @@ def test_a_bad_frame_ends_only_its_pair(data: bytes, reason: str, empty: Beside)
     empty.pair()
 
 
-def test_a_damaged_snapshot_is_refused(empty: Beside) -> None:
+def test_a_damaged_snapshot_is_refused(empty: NodeWithPeer) -> None:
     control, bulk = empty.pair(is_empty=False, cluster_id=OTHER_CLUSTER)
     bulk.send(OFFER + frame(frames.CHUNK, b"bad"))
     control.wait_until_closed()
@@ -258,7 +280,7 @@ def test_a_damaged_snapshot_is_refused(empty: Beside) -> None:
 
 
 @pytest.mark.parametrize("channel", [0, 1], ids=["control", "bulk"])
-def test_a_silent_peer_is_given_up(channel: int, empty: Beside) -> None:
+def test_a_silent_peer_is_given_up(channel: int, empty: NodeWithPeer) -> None:
     ends = empty.pair()
     ends[1].read(frames.PING)
     ends[channel].is_silent.set()
@@ -268,12 +290,15 @@ def test_a_silent_peer_is_given_up(channel: int, empty: Beside) -> None:
 
 @pytest.mark.parametrize(
     "question",
-    [frames.encode(Heartbeat(0, 0, 1, 0, 1)), frame(frames.ECHO, bytes(16))],
+    [
+        frames.encode(Heartbeat(sender=0, to=0, term=1, commit=0, round=1)),
+        frame(frames.ECHO, bytes(16)),
+    ],
     ids=["heartbeats", "echoes"],
 )
 @pytest.mark.needs_proc
 def test_a_peer_that_reads_nothing_loses_its_pair_not_our_memory(
-    question: bytes, empty: Beside
+    question: bytes, empty: NodeWithPeer
 ) -> None:
     control, _ = empty.pair()
     before, give_up_s = memory_bytes(empty.node, "VmHWM"), time.monotonic() + WAIT_S
@@ -293,11 +318,11 @@ def test_a_peer_that_reads_nothing_loses_its_pair_not_our_memory(
     ids=["no extras", "early extras", "today"],
 )
 def test_a_leader_that_can_read_it_hears_that_an_append_is_arriving(
-    extras: CardExtras | None, expected: tuple, empty: Beside
+    extras: CardExtras | None, expected: tuple, empty: NodeWithPeer
 ) -> None:
     def reply() -> tuple:
-        control.send(frames.encode(Heartbeat(0, 0, 1, 0, 1)))
-        message = frames.decode(*control.read(frames.HEARTBEAT_REPLY), 0, 0)
+        control.send(frames.encode(Heartbeat(sender=0, to=0, term=1, commit=0, round=1)))
+        message = frames.decode(*control.read(frames.HEARTBEAT_REPLY), sender=0, to=0)
         return message.received, message.is_receiving
 
     def reply_to_more() -> tuple:
@@ -307,13 +332,14 @@ def test_a_leader_that_can_read_it_hears_that_an_append_is_arriving(
     control, bulk = empty.pair(extras=extras, is_empty=False, cluster_id=OTHER_CLUSTER)
     bulk.is_silent.set()
     assert reply() == (None if extras is None else 0, False)
-    append = iter(frames.encode(Append(0, 0, 1, 0, 0, (Entry(1, 1, 0, 0, bytes(100_000)),), 0, 1)))
+    large = Entry(index=1, term=1, kind=0, stamp=0, payload=bytes(100_000))
+    append = iter(first_append(large, commit=0))
     eventually(lambda: reply_to_more() == expected, "the reply changes")
 
 
 @pytest.mark.parametrize(("ahead_s", "word"), [(3_600, "ahead of"), (-3_600, "behind")])
 def test_clocks_are_exchanged_and_a_distant_one_is_reported(
-    ahead_s: int, word: str, empty: Beside
+    ahead_s: int, word: str, empty: NodeWithPeer
 ) -> None:
     before_ms = time.time_ns() // 10**6
     control, _ = empty.pair()
@@ -324,20 +350,22 @@ def test_clocks_are_exchanged_and_a_distant_one_is_reported(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("protection", [None, 0], ids=["released", "today"])
-def test_only_a_leader_that_can_read_it_is_promised_an_extra(
-    protection: int | None, empty: Beside
+def test_the_extra_timeout_is_sent_only_to_a_leader_that_can_read_it(
+    protection: int | None, empty: NodeWithPeer
 ) -> None:
     def extra_ms() -> int:
         body = control.read(frames.ECHO).body
         sent_ns = int.from_bytes(body[:8]) - 380_000_000
         control.send(frame(frames.ECHO_REPLY, sent_ns.to_bytes(8) + body[8:]))
-        control.send(frames.encode(Heartbeat(0, 0, first.term, 0, 1)))
-        return frames.decode(*control.read(frames.HEARTBEAT_REPLY), 0, 0).extra_ms
+        control.send(frames.encode(Heartbeat(sender=0, to=0, term=first.term, commit=0, round=1)))
+        return frames.decode(*control.read(frames.HEARTBEAT_REPLY), sender=0, to=0).extra_ms
 
     card = {"serves_version_3": False, "protection": protection}
     control, bulk = empty.pair(is_empty=False, cluster_id=OTHER_CLUSTER, **card)
-    first = founding_entry(Configuration(OTHER_CLUSTER, ((0, 10), (1, CARD.node_id), (2, 30)), 3))
-    bulk.send(frames.encode(Append(0, 0, first.term, 0, 0, (first,), 1, 1)))
+    first = founding_entry(
+        Configuration(OTHER_CLUSTER, ((0, 10), (1, CARD.node_id), (2, 30)), slots=3)
+    )
+    bulk.send(first_append(first, commit=1))
     while not empty.lines("peer_slow"):
         extra_ms()
     assert (380 <= extra_ms() <= 400) == (protection is not None)

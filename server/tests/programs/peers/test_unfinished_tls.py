@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from ticketing_server.testing import make_certificates
 
-from tests.programs.hand_made_peer import Beside
+from tests.programs.hand_made_peer import NodeWithPeer
 
 pytestmark = pytest.mark.slow_in_python
 
@@ -33,14 +33,14 @@ def client_hello() -> bytes:
 def test_either_end_may_time_out(
     program: list[str], peer_gives_up: bool, text: str, stack: ExitStack, tmp_path: Path
 ) -> None:
-    made, beside = make_certificates(tmp_path), Beside(program, stack, tmp_path, 2)
+    made, rig = make_certificates(tmp_path), NodeWithPeer(program, stack, tmp_path, 2)
     files = {"cert": made.server_cert, "key": made.server_key, "ca": made.ca}
-    beside.node.arguments = [f"--peer-tls-{name}={path}" for name, path in files.items()]
-    beside.node.start()
-    hello, peer = client_hello(), beside.connect()
+    rig.node.arguments = [f"--peer-tls-{name}={path}" for name, path in files.items()]
+    rig.node.start()
+    hello, peer = client_hello(), rig.connect()
     peer.sendall(hello)
     if peer_gives_up:
         peer.shutdown(socket.SHUT_WR)
-    line = beside.node.logs(" warning peer_refused .*reason=tls")
+    line = rig.node.logs(" warning peer_refused .*reason=tls")
     assert text in line
     assert "authority" not in line

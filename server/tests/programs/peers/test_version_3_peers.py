@@ -9,7 +9,6 @@ from ticketing_conformance.polling import eventually
 
 from tests.patience import wait_until_ready
 from tests.programs.marks import releases, starts_both
-from tests.programs.released.test_recovery_with_released import old_program as old_program
 from tests.programs.servers import PYTHON, Cluster
 
 pytestmark = [pytest.mark.slow, starts_both]
@@ -38,7 +37,7 @@ def test_a_peer_that_listens_for_version_3(program: list[str], tmp_path: Path) -
 
 
 @pytest.mark.parametrize("old_program", releases("cab426a", "e7edcf54", "31feb5d3"), indirect=True)
-def test_a_released_peer_does_not_say(
+def test_an_old_peer_that_may_serve_version_3_causes_a_warning(
     program: list[str], old_program: list[str], tmp_path: Path
 ) -> None:
     assert_only_about_slot_2(warnings_beside(program, old_program, tmp_path))

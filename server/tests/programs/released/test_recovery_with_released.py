@@ -15,15 +15,10 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL
 from tests.programs.flood import CLIENT_IDS
 from tests.programs.marks import releases
-from tests.programs.servers import Cluster, Server, released_server
+from tests.programs.servers import Cluster, Server
 from tools.builds import released
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture(params=releases(*released.COMMITS))
-def old_program(request: pytest.FixtureRequest) -> list[str]:
-    return released_server(request.param)
 
 
 @pytest.fixture

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-import subprocess
-import tarfile
-from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
@@ -18,14 +15,13 @@ from ticketing_server.testing import START_TIMEOUT_S, start_together
 
 from tests.programs.admin_tool import PYTHON_TOOL, Tool
 from tests.programs.marks import only_python, sampled_in_python
+from tests.programs.released.released_data import EXPECTED, WRITERS, expect, unpack
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server, expect_equal_replicas
 from tools.builds.released import COMMITS
 from tools.release import names as released_names
 from tools.release.fixtures import (
-    BY_TICKETINGD,
     FIXTURES,
     PAUSE_S,
-    SECRETS,
     SETTINGS,
     STOP_FILES,
     WITHOUT_CONFLICT,
@@ -38,11 +34,6 @@ from tools.release.fixtures import (
     secret_of,
 )
 
-WRITERS = (*COMMITS, *BY_TICKETINGD)
-"""The folders of fixtures. The tests treat each like a commit."""
-EXPECTED = {
-    commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
-}
 WITH_SUCCESSION = [commit for commit in WRITERS if commit not in WITHOUT_SUCCESSION]
 WITH_STOP_FILES = [commit for commit in WRITERS if commit not in WITHOUT_STOP_FILES]
 WITH_CONFLICT = [it for it in WRITERS if it.removesuffix("-ticketingd") not in WITHOUT_CONFLICT]
@@ -62,37 +53,6 @@ def settings(
     if program != PYTHON:
         del found["engine"]
     return found
-
-
-def unpack(commit: str, name: str, folder: Path, directories: int) -> None:
-    archive = FIXTURES / commit / f"{name}.tar.gz"
-    with tarfile.open(archive) as opened:
-        assert sum("/snapshot-" in each for each in opened.getnames()) == directories
-    subprocess.run(["tar", "--no-same-owner", "-xzf", archive, "-C", folder], check=True)
-
-
-def expect(commit: str, name: str, url: str, leader: Callable[[], Server]) -> None:
-    """Check that the servers have every ticket and waiter, and that tokens keep increasing."""
-    expected = EXPECTED[commit][name]
-    with ticketing.sync.connect(
-        url, secret=secret_of(commit), connect_for=START_TIMEOUT_S
-    ) as client:
-        assert client.try_acquire("注文/42") is None
-        with client.acquire("a new key") as ticket:
-            assert ticket.token > expected["last_token"]
-        assert contents(leader(), commit) == {
-            kind: expected[kind] for kind in ("tickets", "waiters")
-        }
-        if "reference" in expected:
-            client.adopt(expected["reference"]).release()
-            assert client.try_acquire("handed over") is not None
-        if commit != WITHOUT_SHARING:
-            assert client.try_acquire("semaphore in the snapshot", limit=2) is None
-            assert client.inspect("readers in the snapshot").holder_count == 2
-            with ticketing.sync.connect(url, secret=SECRETS["billing"]) as billing:
-                assert billing.try_acquire("billing/snapshot") is None
-                with pytest.raises(ticketing.AuthError, match="billing/"):
-                    billing.try_acquire("orders/42")
 
 
 def test_a_durable_directory_opens(

@@ -14,7 +14,7 @@ from ticketing_server.settings.table import Settings
 
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import run, ticketingd
-from tests.settings import test_settings
+from tests.settings import loading
 
 compares_settings = only_ticketingd("It loads the same settings with the reference.")
 ABOUT_THE_MACHINE = re.compile("--max-memory|ulimit")
@@ -56,5 +56,5 @@ def load(given: Given) -> Settings:
     return reference.load(given)
 
 
-settings_of = partial(test_settings.settings_of, load=load)
-refusal_of = partial(test_settings.refusal_of, load=load)
+settings_of = partial(loading.settings_of, load=load)
+refusal_of = partial(loading.refusal_of, load=load)

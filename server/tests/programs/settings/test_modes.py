@@ -9,7 +9,7 @@ import pytest
 from ticketing_server.settings.addresses import Address
 
 from tests.programs.settings.comparing import compares_settings, refusal_of, settings_of
-from tests.settings.test_settings import GOOD_SECRET, corrected
+from tests.settings.loading import GOOD_SECRET, corrected
 
 pytestmark = compares_settings
 
@@ -48,7 +48,7 @@ def test_a_node_listens_where_the_cluster_says(data: str) -> None:
     assert cluster.clients[2] == Address("::1", 8002)
 
 
-def test_what_is_given_goes_before_what_the_cluster_says(data: str) -> None:
+def test_explicit_addresses_override_those_in_the_cluster_list(data: str) -> None:
     settings = settings_of(
         cluster=THREE,
         slot="0",
@@ -209,7 +209,7 @@ def test_a_token_that_could_mean_two_is_refused(form: str, cause: str, tmp_path:
 
 
 @pytest.mark.parametrize("text", ["", "short", "two words of a sentence", "x" * 1_025])
-def test_what_is_no_token(text: str, tmp_path: Path) -> None:
+def test_an_invalid_token_file_is_refused(text: str, tmp_path: Path) -> None:
     (path := tmp_path / "token").write_text(text)
     assert "one token" in refusal_of(http_token_file=str(path))
 

@@ -16,8 +16,8 @@ import pytest
 from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.testing import make_certificates
 
+from tests.programs.secret_files import NEW, OLD, replace_file
 from tests.programs.servers import Server, node_settings
-from tests.programs.settings.test_reloading import NEW, OLD, replace
 
 pytestmark = pytest.mark.slow_in_python
 
@@ -33,7 +33,7 @@ def node(program: list[str], tmp_path: Path) -> Iterator[Server]:
     texts["peer_tls_cert"] = pem.server_cert.read_text()
     texts["peer_tls_key"] = pem.server_key.read_text()
     for name, text in texts.items():
-        replace(tmp_path / name, text)
+        replace_file(tmp_path / name, text)
     files = {name: str(tmp_path / name) for name in texts}
     with closing(Server(program, **node_settings(tmp_path)[0], **files)) as made:
         yield made
@@ -80,11 +80,11 @@ def test_a_bad_file_is_reported_until_it_is_repaired(
     node.start()
     assert failing(node) == []
     good = (tmp_path / setting).read_text()
-    replace(tmp_path / setting, text)
+    replace_file(tmp_path / setting, text)
     node.send_signal(signal.SIGHUP)
     eventually(lambda: re.search(f"reload_failed what={what}: .*{cause}", node.log), cause)
     assert failing(node) == [label]
-    replace(tmp_path / setting, good)
+    replace_file(tmp_path / setting, good)
     node.send_signal(signal.SIGHUP)
     eventually(lambda: failing(node) == [], "the repair")
     assert not any(secret in node.log for secret in (OLD, TEAM))
@@ -108,10 +108,10 @@ def test_changed_files_are_used_without_a_signal(node: Server, tmp_path: Path) -
     (tmp_path / "new").mkdir()
     pem = make_certificates(tmp_path / "new")
     assert peer_certificate() not in pem.server_cert.read_text()
-    replace(tmp_path / "http_token_file", NEW)
-    replace(tmp_path / "cluster_secret_file", f"new {NEW}\nold:exact short\n")
-    replace(tmp_path / "peer_tls_cert", pem.server_cert.read_text())
-    replace(tmp_path / "peer_tls_key", pem.server_key.read_text())
+    replace_file(tmp_path / "http_token_file", NEW)
+    replace_file(tmp_path / "cluster_secret_file", f"new {NEW}\nold:exact short\n")
+    replace_file(tmp_path / "peer_tls_cert", pem.server_cert.read_text())
+    replace_file(tmp_path / "peer_tls_key", pem.server_key.read_text())
     for line in ("what=token\n", "what=peers\n", "what=peers names=new,old\n"):
         node.logs(f"info reloaded {line}")
     assert "the secret 'old' is shorter" in node.log

@@ -23,10 +23,10 @@ from ticketing_conformance.polling import eventually
 
 from tests.programs.durable_servers import contents
 from tests.programs.marks import starts_none
-from tests.programs.released import test_released
+from tests.programs.released import released_data
+from tests.programs.secret_files import SECRET
 from tests.programs.servers import Server, run
-from tests.programs.settings.test_ticketingd import SECRET
-from tests.programs.tls.test_certificate_causes import Files, check
+from tests.programs.tls.certificate_files import TlsFiles, check
 from tools.builds.environments import ROOT
 from tools.builds.released import COMMITS
 
@@ -109,7 +109,7 @@ def folder() -> Iterator[Path]:
 def data(folder: Path) -> Path:
     """A data directory in which everything belongs to the user nobody."""
     (path := folder / "data").mkdir()
-    test_released.unpack(COMMITS[-1], "durable", path, 1)
+    released_data.unpack(COMMITS[-1], "durable", path, 1)
     for found in (path, *path.iterdir()):
         shutil.chown(found, "nobody")
     return path
@@ -134,7 +134,7 @@ def grow(command: list[str], data: Path) -> subprocess.CompletedProcess[str]:
 
 
 def settings_with(name: str, folder: Path) -> dict[str, str]:
-    settings = Files(folder).settings(FILE_SETTINGS[name])
+    settings = TlsFiles(folder).settings(FILE_SETTINGS[name])
     if name == "access-file":
         (folder / "secret").write_text(SECRET)
         settings["secret-file"] = str(folder / "secret")
@@ -185,7 +185,7 @@ def test_an_unreadable_authority_is_named_on_renewal(program: list[str], folder:
 @starts_none
 @pytest.mark.parametrize("flag", ["secret-file", "tls-ca", "tls-key", "snapshot"])
 def test_the_admin_command_names_an_unreadable_file(folder: Path, flag: str) -> None:
-    files = Files(folder)
+    files = TlsFiles(folder)
     for readable in (files.cert, files.ca):
         readable.chmod(0o644)
     files.key.chmod(0o600)

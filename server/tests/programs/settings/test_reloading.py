@@ -10,24 +10,17 @@ from ticketing_conformance.polling import eventually
 from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
-from tests.programs.clients.test_restricted_secrets import is_let_in
+from tests.programs.secret_files import NEW, OLD, is_let_in, replace_file
 from tests.programs.servers import CONSOLE, Server, gauge, running_cluster
 
 pytestmark = pytest.mark.slow
-
-OLD, NEW = "the-old-secret-of-all", "the-new-secret-of-all"
 
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
     made = tmp_path / "secrets"
-    replace(made, f"{OLD}\n")
+    replace_file(made, f"{OLD}\n")
     return made
-
-
-def replace(path: Path, text: str) -> None:
-    path.with_suffix(".part").write_text(text)
-    path.with_suffix(".part").replace(path)
 
 
 @pytest.fixture
@@ -41,12 +34,12 @@ def test_only_connections_of_a_removed_secret_authenticate_again(
 ) -> None:
     with PlainClient(server.address, OLD) as revoked:
         revoked.hold(b"key")
-        replace(path, f"new {NEW}\nrenamed {OLD}\n")
+        replace_file(path, f"new {NEW}\nrenamed {OLD}\n")
         server.logs("names=new,renamed")
         revoked.ping()
         with PlainClient(server.address, NEW, client_id=2) as kept:
             # The name stays, but with another secret.
-            replace(path, f"new {NEW}\ndefault {NEW}-2\n")
+            replace_file(path, f"new {NEW}\ndefault {NEW}-2\n")
             assert revoked.read_frame() == (0, b"")
             kept.ping()
     with PlainClient(server.address, hello=False) as again:
@@ -57,7 +50,7 @@ def test_only_connections_of_a_removed_secret_authenticate_again(
 
 def test_a_broken_file_changes_nothing(server: Server, path: Path) -> None:
     with PlainClient(server.address, OLD) as client:
-        replace(path, f"{NEW} # prod\n")
+        replace_file(path, f"{NEW} # prod\n")
         server.logs("reload_failed what=secrets: ")
         client.ping()
     assert NEW not in server.log
@@ -67,7 +60,7 @@ def test_a_broken_file_changes_nothing(server: Server, path: Path) -> None:
 def test_tokens_and_admin_secrets_are_watched(program: list[str], setting: str, path: Path) -> None:
     with Server(program, **CONSOLE, **{setting: str(path)}) as server:
         assert [is_let_in(server, setting, secret) for secret in (OLD, NEW)] == [True, False]
-        replace(path, f"{NEW}\n")
+        replace_file(path, f"{NEW}\n")
         server.logs("reloaded")
         assert [is_let_in(server, setting, secret) for secret in (OLD, NEW)] == [False, True]
 
@@ -78,7 +71,7 @@ def test_nodes_authenticate_again_if_the_cluster_secret_is_replaced(
     with running_cluster(program, cluster_secret_file=str(path)) as cluster:
         cluster.leader(unanimous=True)
         before = [len(node.log) for node in cluster.nodes]
-        replace(path, f"{NEW}\n")
+        replace_file(path, f"{NEW}\n")
 
         def logged() -> list[str]:
             return [node.log[at:] for node, at in zip(cluster.nodes, before, strict=True)]

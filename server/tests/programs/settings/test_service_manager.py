@@ -11,7 +11,7 @@ import pytest
 from ticketing_conformance.polling import WAIT_S
 
 from tests.programs.servers import Server, run
-from tests.programs.tls.test_certificate_causes import PREFIXES, Files
+from tests.programs.tls.certificate_files import PREFIXES, TlsFiles
 
 AS_JOURNAL = ["sh", "-c", 'JOURNAL_STREAM=$(stat -L -c %d:%i /proc/$$/fd/2) exec "$@"', "sh"]
 """Names the command's standard error as the journal, as systemd does."""
@@ -64,7 +64,7 @@ def check_files(program: list[str], settings: dict[str, str]) -> tuple[int, str]
 def test_the_files_are_checked_beside_a_running_server(
     program: list[str], prefix: str, tmp_path: Path
 ) -> None:
-    files = Files(tmp_path)
+    files = TlsFiles(tmp_path)
     (secret := tmp_path / "secret").write_text("the-secret-of-the-reload-tests")
     settings = {"data-dir": f"{tmp_path}/data", "secret-file": str(secret)} | files.settings(prefix)
     with Server(program, **settings) as server:

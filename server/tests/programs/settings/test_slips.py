@@ -17,8 +17,8 @@ from ticketing_server.authority import new_authority
 from ticketing_server.testing import make_certificates
 
 from tests.programs import servers
+from tests.programs.secret_files import SECRET
 from tests.programs.servers import Server
-from tests.programs.settings.test_ticketingd import SECRET
 from tests.programs.tls.certificate_maker import certificates_of
 
 pytestmark = pytest.mark.slow_in_python

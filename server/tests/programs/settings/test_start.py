@@ -246,7 +246,9 @@ class TestSubcommands:
 
 
 class TestStart:
-    def test_the_banner_says_what_one_wants_to_know(self, program: list[str]) -> None:
+    def test_the_banner_shows_the_addresses_the_restart_grace_and_who_may_connect(
+        self, program: list[str]
+    ) -> None:
         with Server(program, **CONSOLE, restart_grace="2m") as server:
             eventually(lambda: "  console " in server.log, "the banner was to be written")
             log = server.log
@@ -373,7 +375,7 @@ class TestReload:
     def test_tls_files_that_change_are_taken_and_connections_kept(
         self, program: list[str], tmp_path: Path
     ) -> None:
-        sets = [make_certificates(_made(tmp_path / name)) for name in ("first", "second")]
+        sets = [make_certificates(_make_folder(tmp_path / name)) for name in ("first", "second")]
         cert, key, ca = (tmp_path / name for name in ("cert.pem", "key.pem", "ca.pem"))
 
         def install(made: Certificates) -> None:
@@ -412,7 +414,7 @@ class TestReload:
             assert accepted(first)
 
 
-def _made(folder: Path) -> Path:
+def _make_folder(folder: Path) -> Path:
     folder.mkdir()
     return folder
 

@@ -21,6 +21,7 @@ from ticketing_server.settings.table import SETTINGS, Setting
 from ticketing_server.testing import free_ports, make_certificates
 
 from tests.programs.marks import only_ticketingd
+from tests.programs.secret_files import SECRET
 from tests.programs.servers import PYTHON, Server, run
 from tools.builds.environments import ROOT
 
@@ -29,7 +30,6 @@ pytestmark = [
 ]
 
 IMAGE = ROOT / "deploy" / "Dockerfile.ticketingd"
-SECRET = "what-the-clients-of-a-test-know"
 Start = Callable[..., Server]
 NODE = {
     "TICKETING_CLUSTER": ",".join(f"n{slot}:1/n{slot}:2" for slot in range(5)),

@@ -279,7 +279,7 @@ def test_the_log_is_bounded_although_the_replay_never_ends(
         assert "snapshot_failed" not in server.log
 
 
-def behind(cluster: Cluster) -> tuple[Server, int]:
+def start_and_stop_last_node(cluster: Cluster) -> tuple[Server, int]:
     """Start a cluster, stop its last node, and return the leader and its slot."""
     cluster.start()
     wait_until_ready(*cluster.nodes)
@@ -294,7 +294,7 @@ def test_a_follower_gets_a_snapshot_if_the_leaders_log_is_unreadable(
     program: list[str], tmp_path: Path
 ) -> None:
     with Cluster(program, tmp_path) as cluster:
-        leader, slot = behind(cluster)
+        leader, slot = start_and_stop_last_node(cluster)
         with flooder(leader) as client:
             client.execute(FILLER * 10)
         segment = tmp_path / f"{slot}/wal-000000000001"
@@ -311,7 +311,7 @@ def test_a_follower_gives_a_backup_while_it_writes_the_leaders_snapshot(
     program: list[str], trouble: str, tmp_path: Path
 ) -> None:
     with Cluster(program, tmp_path, admin_listen="127.0.0.1:0") as cluster:
-        leader, slot = behind(cluster)
+        leader, slot = start_and_stop_last_node(cluster)
         # A node gives no backup until it has been current once, so this one falls behind later.
         follower = cluster.nodes[2]
         follower.start()

@@ -18,7 +18,7 @@ from tests.patience import readiness, wait_until_ready
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import FILLER, answer, durable
 from tests.programs.flood import flooder
-from tests.programs.hand_made_peer import Beside
+from tests.programs.hand_made_peer import NodeWithPeer
 from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import OPENS, injected, logs, strace
 from tests.programs.servers import PYTHON, Cluster, Server
@@ -102,21 +102,21 @@ def test_silent_connections_leave_the_log_its_descriptors(
 def test_silent_connections_do_not_displace_a_peer(
     program: list[str], slot: int, is_full: bool, stack: ExitStack, tmp_path: Path
 ) -> None:
-    beside = Beside(program, stack, tmp_path, slot)
-    beside.node.start()
+    rig = NodeWithPeer(program, stack, tmp_path, slot)
+    rig.node.start()
     if is_full:
-        resource.prlimit(beside.node.pid, resource.RLIMIT_NOFILE, (FILES, FILES))
+        resource.prlimit(rig.node.pid, resource.RLIMIT_NOFILE, (FILES, FILES))
         for _ in range(FILES):
-            stack.enter_context(PlainClient(beside.node.address, hello=False))
-    crowd = Crowd(stack, beside.address)
+            stack.enter_context(PlainClient(rig.node.address, hello=False))
+    crowd = Crowd(stack, rig.address)
     crowd.renew()
-    ends = [beside.open(channel, 1) for channel in (CONTROL, BULK)]
+    ends = [rig.open(channel, 1) for channel in (CONTROL, BULK)]
     crowd.renew()
     crowd.wait_until_thinned()
     for end in ends:
         end.shake_hands()
-    beside.logs("peer_up")
-    assert SHORT not in beside.node.log
+    rig.logs("peer_up")
+    assert SHORT not in rig.node.log
 
 
 @pytest.mark.needs_proc

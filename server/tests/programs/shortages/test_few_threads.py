@@ -23,7 +23,7 @@ from tests.programs.durable_servers import (
     outrun_the_trailing_log,
 )
 from tests.programs.flood import flooder
-from tests.programs.hand_made_peer import Beside
+from tests.programs.hand_made_peer import NodeWithPeer
 from tests.programs.marks import only_python, only_ticketingd
 from tests.programs.refusals import THREADS, injected, logs, strace
 from tests.programs.servers import ADMIN, Cluster, Server
@@ -38,7 +38,7 @@ def refuse_threads(stack: ExitStack, *servers: Server) -> None:
 
 def test_a_peer_with_a_host_name_is_dialled_again(program: list[str], tmp_path: Path) -> None:
     with ExitStack() as stack:
-        named = Beside(program, stack, tmp_path, 0, "localhost")
+        named = NodeWithPeer(program, stack, tmp_path, 0, "localhost")
         named.listener.listen()
         named.node.start()
         control, _ = named.pair()

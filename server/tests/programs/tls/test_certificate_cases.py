@@ -7,7 +7,6 @@ import socket
 import ssl
 import tempfile
 import textwrap
-import tomllib
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -20,31 +19,17 @@ from ticketing_server.testing import ServerBroken
 
 from tests.programs.marks import only_python, only_ticketingd
 from tests.programs.servers import Server
+from tests.programs.tls.certificate_cases import (
+    CASES,
+    FILES,
+    Case,
+    is_ed448_enabled,
+)
 from tests.programs.tls.certificate_maker import DEFAULTS, certificates_of
-from tools.builds.environments import ROOT
 
 pytestmark = pytest.mark.slow
 
-CASES = tomllib.loads((ROOT / "spec/certificates.toml").read_text())
-FILES = {
-    "cert_file": "{server}",
-    "key_file": "{server:key}",
-    "ca_file": "{ca}",
-    "sends": "{client}",
-    "client_key": "{client:key}",
-    "client_trusts": "{other}",
-}
 CHANGE_CIPHER_SPEC = bytes.fromhex("140303000101")
-ED25519_AND_ED448 = bytes.fromhex("08070808")
-Case = dict[str, str]
-
-
-def is_ed448_enabled() -> bool:
-    """Return whether a ClientHello offers Ed448, which the system's openssl.cnf may turn off."""
-    hello = ssl.MemoryBIO()
-    with suppress(ssl.SSLWantReadError):
-        ssl.create_default_context().wrap_bio(ssl.MemoryBIO(), hello, False, "a").do_handshake()
-    return ED25519_AND_ED448 in hello.read()
 
 
 @pytest.fixture(params=CASES)

@@ -20,53 +20,18 @@ from ticketing_server.testing import free_ports
 
 from tests.programs.admin_tool import Tool
 from tests.programs.marks import sampled_in_python
-from tests.programs.servers import Server, node_settings, run
-from tests.programs.tls.certificate_maker import certificates_of
+from tests.programs.servers import Server
+from tests.programs.tls.certificate_files import PREFIXES, TlsFiles, check
 
 pytestmark = pytest.mark.slow
 
-PREFIXES = ("", "admin-", "peer-")
 LISTEN = {"": "listen", "admin-": "admin-listen", "peer-": "peer"}
 
 
-class Files:
-    """A chain of two certificates for `localhost`, its key and its root."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.cert, self.key, self.ca = (folder / name for name in ("a.pem", "a.key", "b.pem"))
-        self.write()
-
-    def write(self, chain: str = "{server}{mid}", **words: str) -> None:
-        words["server"] = f"by=mid host=localhost {words.get('server', '')}"
-        self.made = certificates_of(words)
-        for path, text in ((self.cert, chain), (self.key, "{server:key}"), (self.ca, "{ca}")):
-            path.write_text(text.format_map(self.made))
-
-    def settings(self, prefix: str) -> dict[str, str]:
-        """Return the settings of a server that uses the files for one port."""
-        ca = "ca" if prefix == "peer-" else "client-ca"
-        paths = {"cert": self.cert, "key": self.key, ca: self.ca}
-        found = {f"{prefix}tls-{part}": str(path) for part, path in paths.items()}
-        if prefix == "admin-":
-            found["admin-listen"] = "127.0.0.1:0"
-        if prefix == "peer-":
-            found |= {
-                name.replace("_", "-"): it for name, it in node_settings(self.folder)[2].items()
-            }
-        return found
-
-
 @pytest.fixture
-def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
+def files(tmp_path_factory: pytest.TempPathFactory) -> TlsFiles:
     # The test's name must not be in the path, where it could pass for the cause in a message.
-    return Files(tmp_path_factory.mktemp("files"))
-
-
-def check(command: list[str], settings: dict[str, str]) -> subprocess.CompletedProcess[str]:
-    flags = [f"--{name}={value}" for name, value in settings.items()]
-    flags += ["--listen=127.0.0.1:0", "--http-listen=off", "--check"]
-    return run(command, *flags)
+    return TlsFiles(tmp_path_factory.mktemp("files"))
 
 
 def presented(address: tuple[str, int]) -> bytes | None:
@@ -93,7 +58,7 @@ def reload_until(server: Server, pattern: str) -> None:
     ],
 )
 def test_a_certificate_for_another_purpose(
-    program: list[str], files: Files, prefix: str, words: dict[str, str], cause: str
+    program: list[str], files: TlsFiles, prefix: str, words: dict[str, str], cause: str
 ) -> None:
     settings, cause = files.settings(prefix), f"--{prefix}tls-cert: .*{cause}"
     with Server(program, **settings) as server:
@@ -114,7 +79,7 @@ def test_a_certificate_for_another_purpose(
 
 
 @pytest.mark.parametrize("prefix", ["", "admin-"])
-def test_only_a_peer_needs_both_purposes(program: list[str], files: Files, prefix: str) -> None:
+def test_only_a_peer_needs_both_purposes(program: list[str], files: TlsFiles, prefix: str) -> None:
     with Server(program, **files.settings(prefix)) as server:
         files.write(server="purpose=server")
         reload_until(server, "reloaded")
@@ -123,7 +88,7 @@ def test_only_a_peer_needs_both_purposes(program: list[str], files: Files, prefi
 
 @pytest.mark.parametrize("prefix", PREFIXES)
 def test_a_probe_that_sends_nothing_is_not_logged(
-    program: list[str], files: Files, prefix: str
+    program: list[str], files: TlsFiles, prefix: str
 ) -> None:
     with Server(program, **files.settings(prefix)) as server:
         address = server.address_of(LISTEN[prefix])
@@ -144,7 +109,7 @@ def test_a_probe_that_sends_nothing_is_not_logged(
 
 @pytest.mark.parametrize(("prefix", "event"), [("", "tls_failed"), ("peer-", "peer_refused")])
 def test_a_handshake_that_ends_after_one_byte_is_logged(
-    program: list[str], files: Files, prefix: str, event: str
+    program: list[str], files: TlsFiles, prefix: str, event: str
 ) -> None:
     with Server(program, **files.settings(prefix)) as server:
         with socket.create_connection(server.address_of(LISTEN[prefix]), WAIT_S) as client:
@@ -156,7 +121,7 @@ def test_a_handshake_that_ends_after_one_byte_is_logged(
 @pytest.mark.parametrize("prefix", PREFIXES)
 @pytest.mark.parametrize("authority", ["key=p256", "key=p521", "key=rsa2048"])
 def test_a_chain_in_the_wrong_order(
-    program: list[str], files: Files, prefix: str, authority: str
+    program: list[str], files: TlsFiles, prefix: str, authority: str
 ) -> None:
     files.write("{ca}{mid}{server}", ca=authority)
     done = check(program, files.settings(prefix))
@@ -184,7 +149,7 @@ def openssl(folder: Path, words: str, password: str) -> None:
     subprocess.run(["openssl", *shlex.split(words), *options], cwd=folder, check=True)
 
 
-def make_binary(files: Files, form: str) -> tuple[str, Path]:
+def make_binary(files: TlsFiles, form: str) -> tuple[str, Path]:
     """Replace one of the files. Return how its flag ends, and its path."""
     part, _, words = BINARY[form]
     openssl(files.folder, f"{words} -out binary", "-passout")
@@ -200,7 +165,7 @@ def follow_advice(message: str, path: Path) -> None:
 @sampled_in_python("Its admin command names each form with the same code.")
 @pytest.mark.parametrize("form", BINARY)
 def test_a_binary_file_is_named_and_can_be_converted(
-    program: list[str], files: Files, form: str
+    program: list[str], files: TlsFiles, form: str
 ) -> None:
     part, path = make_binary(files, form)
     for prefix in PREFIXES:
@@ -212,14 +177,14 @@ def test_a_binary_file_is_named_and_can_be_converted(
     assert check(program, files.settings("")).returncode == 0
 
 
-def test_a_file_with_another_kind_of_block(program: list[str], files: Files) -> None:
+def test_a_file_with_another_kind_of_block(program: list[str], files: TlsFiles) -> None:
     files.key.write_text(files.cert.read_text())
     assert "no private key, only a CERTIFICATE" in check(program, files.settings("")).stderr
     files.write("{server:key}")
     assert "no certificate, only a PRIVATE KEY" in check(program, files.settings("")).stderr
 
 
-def test_a_reload_names_the_same_causes(program: list[str], files: Files) -> None:
+def test_a_reload_names_the_same_causes(program: list[str], files: TlsFiles) -> None:
     with Server(program, **files.settings("")) as server:
         files.write("{mid}{server}")
         reload_until(server, "reload_failed.*wrong order")
@@ -229,7 +194,7 @@ def test_a_reload_names_the_same_causes(program: list[str], files: Files) -> Non
 
 
 @pytest.fixture
-def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[list[str]]:
+def admin_words(program: list[str], files: TlsFiles, tmp_path: Path) -> Iterator[list[str]]:
     """The words with which `ticketing-admin` presents `files` to a server that has a copy."""
     settings = files.settings("admin-")
     for name in ("admin-tls-cert", "admin-tls-key", "admin-tls-client-ca"):
@@ -246,7 +211,7 @@ def admin_words(program: list[str], files: Files, tmp_path: Path) -> Iterator[li
 
 
 def test_the_admin_command_explains_its_own_certificate(
-    tool: Tool, admin_words: list[str], files: Files, capsys: pytest.CaptureFixture[str]
+    tool: Tool, admin_words: list[str], files: TlsFiles, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert tool.run(admin_words) == 0
     files.cert.write_text("{mid}{server}".format_map(files.made))
@@ -262,7 +227,7 @@ def test_the_admin_command_explains_its_own_certificate(
 
 @pytest.mark.parametrize("form", BINARY)
 def test_the_admin_command_names_a_binary_file(
-    tool: Tool, files: Files, form: str, capsys: pytest.CaptureFixture[str]
+    tool: Tool, files: TlsFiles, form: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     part, path = make_binary(files, form)
     words = [f"--tls-ca={files.ca}", f"--tls-cert={files.cert}", f"--tls-key={files.key}"]

@@ -18,8 +18,8 @@ from ticketing_server.testing import free_ports
 
 from tests.programs.marks import starts_both
 from tests.programs.servers import Server
+from tests.programs.tls.certificate_cases import CASES, FILES, Case, is_ed448_enabled
 from tests.programs.tls.certificate_maker import certificates_of
-from tests.programs.tls.test_certificate_cases import CASES, FILES, Case, is_ed448_enabled
 
 pytestmark = [pytest.mark.slow, starts_both]
 

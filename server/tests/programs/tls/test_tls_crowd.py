@@ -10,10 +10,9 @@ import os
 import select
 import signal
 import socket
-import ssl
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 
@@ -22,74 +21,27 @@ from ticketing_conformance.polling import WAIT_S
 from ticketing_server.testing import make_certificates
 
 from tests.programs.servers import PYTHON, Server
+from tests.programs.tls.stepwise_client import StepwiseClient, trusting
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="epoll shows the order of answers")
 
 CROWD = 200
 
 
-class Peer:
-    """A TLS client that takes each step of its handshake only when told to."""
-
-    def __init__(self, address: tuple[str, int], trust: ssl.SSLContext) -> None:
-        self.socket = socket.create_connection(address, WAIT_S)
-        self._input, self._output = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self._tls = trust.wrap_bio(self._input, self._output, server_hostname="localhost")
-        with suppress(ssl.SSLWantReadError):
-            self._tls.do_handshake()
-
-    def send(self) -> None:
-        """Send the ClientHello, or after `receive`, the rest of the handshake."""
-        self.socket.sendall(self._output.read())
-
-    def receive(self) -> None:
-        """Read the server's part of the handshake."""
-        while not self._output.pending:
-            data = self.socket.recv(65_536)
-            assert data, "the server closed the connection"
-            self._input.write(data)
-            with suppress(ssl.SSLWantReadError):
-                self._tls.do_handshake()
-
-    def is_signed_for(self) -> bool:
-        """Wait for the answer to the ClientHello, and return False if the server just closes."""
-        with suppress(ConnectionResetError):
-            return bool(self.socket.recv(1))
-        return False
-
-    def greeting(self) -> bytes:
-        """Finish the handshake, and return what the server says first."""
-        while True:
-            with suppress(ssl.SSLWantReadError):
-                return self._tls.read()
-            self.send()
-            assert self._input.write(self.socket.recv(65_536)), "the server closed the connection"
-
-    def close(self) -> None:
-        self.socket.close()
-
-
-def trusting(ca: Path) -> ssl.SSLContext:
-    trust = ssl.create_default_context(cafile=ca)
-    # With the system's groups, the first answer might be a HelloRetryRequest.
-    trust.set_ecdh_curve("prime256v1")
-    return trust
-
-
-class Stage:
+class TlsRig:
     """A server with TLS, and its clients."""
 
     def __init__(self, server: Server, ca: Path, stack: ExitStack) -> None:
         self.server, self._stack = server, stack
         self._trust = trusting(ca)
 
-    def connect(self, count: int) -> list[Peer]:
-        peers = [Peer(self.server.address, self._trust) for _ in range(count)]
+    def connect(self, count: int) -> list[StepwiseClient]:
+        peers = [StepwiseClient(self.server.address, self._trust) for _ in range(count)]
         for peer in peers:
             self._stack.enter_context(peer.socket)
         return peers
 
-    def begin(self) -> Peer:
+    def begin(self) -> StepwiseClient:
         """Return a client that the server has signed for, so it has accepted all earlier ones."""
         (peer,) = self.connect(1)
         peer.send()
@@ -103,7 +55,7 @@ class Stage:
         yield
         self.server.send_signal(signal.SIGCONT)
 
-    def order_of_answers(self, peers: list[Peer]) -> list[int]:
+    def order_of_answers(self, peers: list[StepwiseClient]) -> list[int]:
         """Let `peers` send in order, and return their indices in the order of the answers."""
         indices = {peer.socket.fileno(): index for index, peer in enumerate(peers)}
         answered: list[int] = []
@@ -120,24 +72,24 @@ class Stage:
 
 
 @pytest.fixture(params=["usual loop", "asyncio"])
-def stage(
+def rig(
     request: pytest.FixtureRequest, program: list[str], stack: ExitStack, tmp_path: Path
-) -> Stage:
+) -> TlsRig:
     files = make_certificates(tmp_path)
     settings = {"tls_cert": str(files.server_cert), "tls_key": str(files.server_key)}
     if request.param == "asyncio":
         if program != PYTHON:
             pytest.skip("ticketingd has one event loop")
         settings["loop"] = request.param
-    return Stage(stack.enter_context(Server(program, **settings)), files.ca, stack)
+    return TlsRig(stack.enter_context(Server(program, **settings)), files.ca, stack)
 
 
 @pytest.mark.parametrize("is_accepted", [True, False], ids=["accepted", "in the backlog"])
-def test_nothing_is_signed_for_a_peer_that_has_hung_up(stage: Stage, is_accepted: bool) -> None:
-    peers = stage.connect(CROWD if is_accepted else 0)
-    stage.begin()
-    with stage.frozen():
-        peers += stage.connect(CROWD - len(peers))
+def test_nothing_is_signed_for_a_peer_that_has_hung_up(rig: TlsRig, is_accepted: bool) -> None:
+    peers = rig.connect(CROWD if is_accepted else 0)
+    rig.begin()
+    with rig.frozen():
+        peers += rig.connect(CROWD - len(peers))
         for peer in peers:
             peer.send()
         gone, waiting = peers[::2], peers[1::2]
@@ -147,17 +99,17 @@ def test_nothing_is_signed_for_a_peer_that_has_hung_up(stage: Stage, is_accepted
     assert all(peer.is_signed_for() for peer in waiting)
 
 
-def test_a_begun_handshake_is_finished_before_new_ones_are_signed(stage: Stage) -> None:
-    begun, peers = stage.begin(), stage.connect(CROWD)
-    stage.begin()
+def test_a_begun_handshake_is_finished_before_new_ones_are_signed(rig: TlsRig) -> None:
+    begun, peers = rig.begin(), rig.connect(CROWD)
+    rig.begin()
     peers.insert(CROWD // 2, begun)
-    assert stage.order_of_answers(peers).index(CROWD // 2) == 0
+    assert rig.order_of_answers(peers).index(CROWD // 2) == 0
 
 
-def test_the_newest_peer_is_signed_for_first(stage: Stage) -> None:
+def test_the_newest_peer_is_signed_for_first(rig: TlsRig) -> None:
     """The oldest peers are about to give up, and would do so before their handshakes end."""
-    peers = stage.connect(CROWD)
-    stage.begin()
-    order = stage.order_of_answers(peers)
+    peers = rig.connect(CROWD)
+    rig.begin()
+    order = rig.order_of_answers(peers)
     # Only the first answers count: on a busy machine, the oldest time out before their turn.
     assert median(order[: CROWD // 10]) > CROWD // 2

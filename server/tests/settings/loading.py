@@ -1,0 +1,38 @@
+"""Loads settings from flags and variables, and reads the error messages."""
+
+from __future__ import annotations
+
+import shlex
+
+import pytest
+from ticketing_server.settings.load import SettingsError, gather, load
+from ticketing_server.settings.table import Settings
+
+GOOD_SECRET = "0123456789abcdef0123456789abcdef"
+
+
+def settings_of(env: dict[str, str] | None = None, load=load, **flags: str | list[str]) -> Settings:
+    """Load the settings as if `flags` had been passed on the command line."""
+    texts = {k.replace("_", "-"): [v] if isinstance(v, str) else v for k, v in flags.items()}
+    return load(gather(texts, env or {}))
+
+
+def refusal_of(env: dict[str, str] | None = None, load=load, **flags: str | list[str]) -> str:
+    """Return the error message for these invalid settings."""
+    with pytest.raises(SettingsError) as caught:
+        settings_of(env, load, **flags)
+    return str(caught.value)
+
+
+def corrected(text: str) -> tuple[dict[str, str], dict[str, list[str]]]:
+    """Parse the command suggested in an error message.
+
+    Return its environment variables and flags.
+    """
+    words = shlex.split(text.rpartition("try: ")[2].rpartition("&& ")[2])
+    program = words.index("ticketing-server")
+    env = dict(word.split("=", 1) for word in words[:program])
+    flags: dict[str, list[str]] = {}
+    for flag, value in zip(words[program + 1 :: 2], words[program + 2 :: 2], strict=True):
+        flags.setdefault(flag.removeprefix("--"), []).append(value)
+    return env, flags
