@@ -79,6 +79,16 @@ def leading(windows: Windows | None = None) -> Raft:
     return node
 
 
+def leading_after_compaction() -> Raft:
+    """Like `leading`, but node 3 lacks entry 2, and can get it only in a snapshot."""
+    node = founded(CLUSTER)
+    elect(node)
+    node.step(acceptance(sender=2, term=2, index=2), 400 * MS)
+    node.take(400 * MS)
+    node.compact(index=2, trailing=0)
+    return node
+
+
 def latest_round(node: Raft) -> int:
     """Return the sequence number of the leader's latest round of heartbeats."""
     assert isinstance(node._state, Leader)

@@ -11,6 +11,7 @@ from ticketing_server.raft.messages import (
     Append,
     HardState,
     InstallSnapshot,
+    Snapshot,
 )
 from ticketing_server.raft.progress import PROBE, REPLICATE, Progress
 from ticketing_server.raft.saves import Saves
@@ -22,10 +23,10 @@ from tests.raft.single_node import (
     ALONE,
     CLUSTER,
     SECOND,
-    elect,
     founded,
     latest_round,
     leading,
+    leading_after_compaction,
     start_node,
     sync,
 )
@@ -172,11 +173,7 @@ def test_progress_ignores_stale_and_duplicate_replies() -> None:
 
 def test_an_unacknowledged_snapshot_is_sent_again_after_a_minute() -> None:
     """Node 3 needs a retry to catch up, but one for each rejection would flood its link."""
-    node = founded(CLUSTER)
-    elect(node)
-    node.step(acceptance(sender=2, term=2, index=2), 400 * MS)
-    node.take(400 * MS)
-    node.compact(index=2, trailing=0)
+    node = leading_after_compaction()
     sent = []
     for now_ns in range(500 * MS, 90 * SECOND, 100 * MS):
         node.tick(now_ns)
@@ -187,3 +184,16 @@ def test_an_unacknowledged_snapshot_is_sent_again_after_a_minute() -> None:
             sent.append(now_ns)
     assert sent == [500 * MS, 60_500 * MS]
     assert node.peers[2].state == REPLICATE
+
+
+def test_only_an_empty_node_can_be_founded_with_a_snapshot() -> None:
+    """The snapshot is saved in place of the log, so a member would lose its entries."""
+    snapshot = Snapshot(index=5, term=1, stamp=0, configuration=ALONE)
+    empty = start_node()
+    assert empty.found_with(snapshot, now_ns=0)
+    save = empty.take(now_ns=0).save
+    assert (save.hard_state, save.snapshot) == (HardState(term=1), snapshot)
+    assert (empty.configuration, empty.commit) == (ALONE, 5)
+    member = founded(CLUSTER)
+    assert not member.found_with(snapshot, now_ns=0)
+    assert (member.configuration, member.take(now_ns=0).save) == (CLUSTER, None)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import Raft, founding_entry
-from ticketing_server.raft.messages import NOOP, Entry, HardState, Snapshot, VoteReply
-from ticketing_server.raft.state import Restored
+from ticketing_server.raft.messages import NOOP, Entry, HardState, Snapshot, TimeoutNow, VoteReply
+from ticketing_server.raft.state import CANDIDATE, LEADER, PRE_CANDIDATE, Restored
 from ticketing_server.raft.timing import MS
 
-from tests.raft.peer_messages import acceptance, append, heartbeat, vote_request
+from tests.raft.peer_messages import acceptance, append, heartbeat, vote, vote_request
 from tests.raft.single_node import CLUSTER, SECOND, founded, leading, start_node, sync
 
 pytestmark = pytest.mark.usefixtures("both_cores")
@@ -131,3 +131,28 @@ def test_a_transfer_chooses_the_most_up_to_date_voter() -> None:
         assert node.transfer(410 * MS) == ahead
         assert node.transfer(410 * MS) is None
     assert founded(CLUSTER).transfer(now_ns=0) is None
+
+
+def test_a_vote_from_a_non_member_does_not_count() -> None:
+    """Only majorities of the voters are sure to overlap, which leaves a term with one leader."""
+    node = founded(CLUSTER)
+    node.step(TimeoutNow(sender=2, to=1, term=2), now_ns=0)
+    sync(node, now_ns=0)
+    node.step(vote(sender=9, term=3, campaign=3), now_ns=0)
+    assert node.role == CANDIDATE
+    node.step(vote(sender=3, term=3, campaign=3), now_ns=0)
+    assert node.role == LEADER
+
+
+def test_votes_for_a_campaign_from_before_a_restart_are_ignored() -> None:
+    """The node may already have led that term, and sent entries that the crash has erased.
+
+    If it led the term again, it could create other entries with the same index and term.
+    """
+    node = start_node(Restored(HardState(term=2, vote=1), entries=(founding_entry(CLUSTER),)))
+    for now_ms in range(0, 801, 50):
+        node.tick(now_ms * MS)
+    assert node.role == PRE_CANDIDATE
+    for voter in (2, 3):
+        node.step(vote(sender=voter, term=2, campaign=2), 800 * MS)
+    assert (node.role, node.term) == (PRE_CANDIDATE, 2)

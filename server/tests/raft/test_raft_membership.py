@@ -10,7 +10,7 @@ from ticketing_server.raft.configuration import (
     encode_member,
 )
 from ticketing_server.raft.core import Raft
-from ticketing_server.raft.messages import ADD, REMOVE, Entry
+from ticketing_server.raft.messages import ADD, FOUND, REMOVE, Entry
 from ticketing_server.raft.state import LEADER
 from ticketing_server.raft.timing import MS
 
@@ -148,3 +148,24 @@ def test_a_leader_changes_no_member_before_its_noop_is_committed() -> None:
     node.step(acceptance(sender=2, term=2, index=2), 12_000 * MS)
     run_leader(node, until_ms=12_100, answering=(2, 13))
     assert node.configuration.voters == {1, 2}
+
+
+@pytest.mark.parametrize(
+    ("kind", "payload", "problem"),
+    [
+        pytest.param(ADD, bytes(8), "a member must have 9 bytes", id="short member"),
+        pytest.param(REMOVE, bytes(10), "a member must have 9 bytes", id="long member"),
+        pytest.param(FOUND, bytes(7), "a whole number of members", id="short cluster id"),
+        pytest.param(
+            FOUND, encode_founding(CLUSTER)[:-1], "a whole number of members", id="short founder"
+        ),
+    ],
+)
+def test_a_membership_entry_of_the_wrong_size_is_an_error(
+    kind: int, payload: bytes, problem: str
+) -> None:
+    """A node that guessed at the members could count another majority than its peers."""
+    node = founded(CLUSTER)
+    entry = Entry(index=2, term=2, kind=kind, stamp=0, payload=payload)
+    with pytest.raises(ValueError, match=problem):
+        node.step(append(term=2, prev_index=1, prev_term=1, entries=(entry,)), now_ns=0)

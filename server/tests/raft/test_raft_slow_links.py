@@ -2,14 +2,31 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 from ticketing_server.raft.core import Raft, founding_entry
-from ticketing_server.raft.messages import HardState, Heartbeat, VoteReply, VoteRequest
+from ticketing_server.raft.messages import (
+    HardState,
+    Heartbeat,
+    InstallSnapshot,
+    VoteReply,
+    VoteRequest,
+)
 from ticketing_server.raft.state import CANDIDATE, FOLLOWER, LEADER, PRE_CANDIDATE, Restored
+from ticketing_server.raft.step_down import LATE
 from ticketing_server.raft.timing import MS
 
 from tests.raft.peer_messages import heartbeat, heartbeat_reply, vote, vote_request
-from tests.raft.single_node import CLUSTER, founded, leading, start_node
+from tests.raft.single_node import (
+    CLUSTER,
+    SECOND,
+    founded,
+    latest_round,
+    leading,
+    leading_after_compaction,
+    start_node,
+)
 
 pytestmark = pytest.mark.usefixtures("both_cores")
 
@@ -159,3 +176,53 @@ def test_a_late_vote_counts_only_in_the_term_that_it_was_cast_for(role: str) -> 
     assert (node.role, node.term) == (role, 3)
     node.step(vote(sender=3, to=2, term=3, campaign=3), node.now_ns)
     assert (node.role, node.term) == (LEADER, 3)
+
+
+@pytest.mark.parametrize(("sender", "is_reported"), [(2, True), (3, False)])
+def test_a_follower_reports_once_that_part_of_its_leaders_message_arrived(
+    sender: int, is_reported: bool
+) -> None:
+    """The leader tells a slow link from a broken one by this, so only new bytes from it count."""
+    node = founded(CLUSTER)
+    node.step(heartbeat(sender=2, term=2, round=1), now_ns=0)
+    node.receiving(sender)
+    node.step(heartbeat(sender=2, term=2, round=2), 50 * MS)
+    node.step(heartbeat(sender=2, term=2, round=3), 100 * MS)
+    assert [reply.is_receiving for reply in node.take(100 * MS).now] == [False, is_reported, False]
+
+
+@pytest.mark.parametrize(("is_receiving", "snapshots", "cut_off"), [(True, 1, []), (False, 2, [3])])
+def test_a_leader_waits_for_a_snapshot_that_is_still_arriving(
+    is_receiving: bool, snapshots: int, cut_off: list[int]
+) -> None:
+    """If the leader began again each minute, a snapshot that takes longer would never arrive."""
+    node = leading_after_compaction()
+    sent = []
+    for now_ns in range(500 * MS, 70 * SECOND, 250 * MS):
+        node.tick(now_ns)
+        reply = partial(heartbeat_reply, term=2, round=latest_round(node))
+        node.step(reply(sender=2), now_ns)
+        node.step(reply(sender=3, received=0, is_receiving=is_receiving), now_ns)
+        sent += node.take(now_ns).now
+    assert sum(isinstance(message, InstallSnapshot) for message in sent) == snapshots
+    assert node.cut_off == cut_off
+
+
+@pytest.mark.parametrize(
+    ("round_trip_ms", "role", "cause"), [(300, LEADER, ""), (400, FOLLOWER, LATE)]
+)
+def test_a_leader_steps_down_if_all_replies_are_too_late_for_the_leader_lease(
+    round_trip_ms: int, role: str, cause: str
+) -> None:
+    """It can answer no client, yet its heartbeats would keep the others from electing a leader."""
+    node = leading()
+    round_sent_at = {}
+    for now_ms in range(450, 3_000, 50):
+        node.tick(now_ms * MS)
+        if node.role != LEADER:
+            break
+        round_sent_at[now_ms] = latest_round(node)
+        if answered := round_sent_at.get(now_ms - round_trip_ms):
+            for peer in (2, 3):
+                node.step(heartbeat_reply(sender=peer, term=2, round=answered), now_ms * MS)
+    assert (node.role, node.campaign_backoff.cause) == (role, cause)

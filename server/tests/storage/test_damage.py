@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections import Counter
 from random import Random
 
@@ -11,12 +12,14 @@ from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.records import (
     ENTRY_OVERHEAD,
     HEADER_BYTES,
+    MAGIC,
     SECTOR,
     Header,
     align,
     decode_header,
     encode_header,
 )
+from ticketing_server.storage.store import SPARE
 from ticketing_server.storage.wal import segment_name, segments_of
 
 from tests.storage.faulty_directory import FaultyDirectory
@@ -407,3 +410,45 @@ def test_an_empty_log_opens_if_the_node_has_only_met_a_cluster() -> None:
     store = open_store(directory).store
     store.note_cluster(b"m" * 16)
     assert state_of(open_store(directory)) == StoredState()
+
+
+def test_the_group_magic_in_a_payload_does_not_hide_the_last_group() -> None:
+    """The last header is found by searching backwards for the magic, which any key may contain."""
+    directory = FaultyDirectory()
+    entry = Entry(index=2, term=1, kind=BATCH, stamp=2, payload=MAGIC * 3)
+    founded_store(directory).write([save_of(entry)])
+    opened = open_store(directory)
+    assert (opened.restored.entries, opened.store.notes) == ((FOUNDING, entry), [])
+
+
+def test_an_io_error_during_recovery_is_not_taken_for_a_full_disk(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Only a lack of space calls for a smaller segment. A retry would hide a failing disk."""
+    directory, workload = torn_with_free_space(SMALL.largest)
+    create = directory.create
+
+    def fail_once(name: str, size: int) -> None:
+        if name == SPARE:
+            monkeypatch.setattr(directory, "create", create)
+            raise OSError(errno.EIO, "Input/output error")
+        create(name, size)
+
+    monkeypatch.setattr(directory, "create", fail_once)
+    with pytest.raises(OSError, match="Input/output error"):
+        open_store(directory)
+    assert state_of(open_store(directory)) == workload.synced
+
+
+def test_storing_the_same_snapshot_again_repairs_its_file_without_a_new_mark() -> None:
+    """The log already names that file, so the repair needs no space in the log."""
+    directory = FaultyDirectory()
+    store = founded_store(directory)
+    snapshot = Snapshot(index=1, term=1, stamp=5, configuration=CLUSTER)
+    store.put_snapshot(snapshot, b"the table")
+    (name,) = (name for name in directory.list() if name.startswith("snapshot-"))
+    directory.flip(name, offset=0, bit=0)
+    end_of_log = last_group(directory)
+    store.put_snapshot(snapshot, b"the table")
+    assert last_group(directory) == end_of_log
+    assert open_store(directory).snapshot_file == b"the table"

@@ -10,9 +10,14 @@ import pytest
 
 pytest.importorskip("ticketing_rust_node", reason="the Rust node is not built; it needs cargo")
 
+import errno
+import os
+
 import ticketing_rust_node
+from ticketing_server.cluster.successor import stored_succession
 from ticketing_server.raft.messages import BATCH, Entry, HardState, Snapshot
-from ticketing_server.raft.succession import REPLACED_MAX, Succession
+from ticketing_server.raft.saves import Save
+from ticketing_server.raft.succession import NO_SUCCESSION, REPLACED_MAX, Succession
 from ticketing_server.storage import identity, recovery, replaced, stop_files, store, wal
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import BadSnapshot, Store
@@ -20,8 +25,22 @@ from ticketing_sim.difference import Difference
 from ticketing_sim.twin_store import Twins, TwinStore, compare_openings
 
 from tests.storage.faulty_directory import FaultyDirectory, PowerLost
-from tests.storage.stores import CLUSTER, FIRST_SAVE, SMALL, entropy, save_of
+from tests.storage.stores import (
+    CLUSTER,
+    FIRST_SAVE,
+    SMALL,
+    entropy,
+    last_group,
+    open_store,
+    save_of,
+)
 from tests.storage.workload import Workload, state_of
+
+SNAPSHOT = Snapshot(index=1, term=1, stamp=5, configuration=CLUSTER)
+OLD_ID, OWN_ID, NEW_ID = b"o" * 16, CLUSTER.cluster_id, b"n" * 16
+each_store = pytest.mark.parametrize(
+    "kind", [Store, ticketing_rust_node.Store], ids=["python", "rust"]
+)
 
 
 def founded(directory: FaultyDirectory) -> TwinStore:
@@ -96,7 +115,7 @@ def test_the_rust_store_refuses_to_read_back_a_damaged_or_deleted_entry() -> Non
 def test_both_stores_report_a_damaged_or_missing_snapshot_alike() -> None:
     directory = FaultyDirectory()
     both = founded(directory)
-    both.put_snapshot(Snapshot(index=1, term=1, stamp=5, configuration=CLUSTER), b"the table")
+    both.put_snapshot(SNAPSHOT, b"the table")
     (name,) = (name for name in directory.list() if name.startswith("snapshot-"))
     directory.flip(name, offset=0, bit=0)
     with pytest.raises(BadSnapshot, match="is damaged"):
@@ -104,6 +123,46 @@ def test_both_stores_report_a_damaged_or_missing_snapshot_alike() -> None:
     directory.unlink(name)
     with pytest.raises(BadSnapshot, match="is missing"):
         both.read_snapshot(1)
+
+
+@each_store
+@pytest.mark.parametrize(("code", "raised"), [(errno.EIO, BadSnapshot), (errno.EMFILE, OSError)])
+def test_an_unreadable_snapshot_counts_as_damaged_only_after_an_io_error(
+    kind: type[Store], code: int, raised: type[Exception], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A file with a bad sector must be replaced, but a lack of descriptors will pass."""
+    directory = FaultyDirectory()
+    opened = kind.open(directory, entropy(), SMALL).store
+    opened.write([FIRST_SAVE])
+    opened.put_snapshot(SNAPSHOT, b"the table")
+
+    def fail(_name: str) -> bytes:
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(directory, "read", fail)
+    with pytest.raises(raised, match=os.strerror(code)):
+        opened.read_snapshot(SNAPSHOT.index)
+
+
+@each_store
+@pytest.mark.parametrize(
+    ("saves", "file"),
+    [
+        pytest.param([FIRST_SAVE], b"the table", id="a file without a snapshot"),
+        pytest.param([save_of(snapshot=SNAPSHOT)], None, id="a snapshot without a file"),
+        pytest.param([save_of(snapshot=SNAPSHOT)] * 2, b"the table", id="two snapshots"),
+    ],
+)
+def test_an_installed_snapshot_must_begin_its_group_and_bring_its_file(
+    kind: type[Store], saves: list[Save], file: bytes | None
+) -> None:
+    """Otherwise, the node would acknowledge a snapshot that a restart can't find."""
+    directory = FaultyDirectory()
+    opened = kind.open(directory, entropy(), SMALL).store
+    end_of_log = last_group(directory)
+    with pytest.raises((ValueError, ticketing_rust_node.Panic), match=r"a snapshot (file )?must"):
+        opened.write(saves, file)
+    assert last_group(directory) == end_of_log
 
 
 def test_both_stores_refuse_the_identity_of_a_newer_release_alike(
@@ -165,6 +224,35 @@ def test_the_list_of_replaced_clusters_is_read_alike(ousted: int, pending: int) 
         whole.create(replaced.NAME, size=0)
         whole.write_at(replaced.NAME, offset=0, data=damaged)
         compare_openings(whole, SMALL)
+
+
+@pytest.mark.parametrize(
+    "before",
+    [NO_SUCCESSION, Succession(OWN_ID, ousted=(OLD_ID,)), Succession(OWN_ID, pending=(OLD_ID,))],
+    ids=["none", "ousted", "pending"],
+)
+def test_an_interrupted_recover_leaves_the_list_of_replaced_clusters_as_it_was(
+    before: Succession,
+) -> None:
+    """`recover` writes the new cluster's list first, while the node is still in its old cluster.
+
+    If the node ignored that file, it could no longer stop the clusters that it replaced earlier.
+    """
+    assert succession_after_restart(before.followed_by(OWN_ID, NEW_ID)) == before
+
+
+def test_another_clusters_list_of_replaced_clusters_is_ignored() -> None:
+    """Otherwise, the node could stop a cluster that its own has never replaced."""
+    assert succession_after_restart(Succession(NEW_ID, ousted=(OLD_ID,))) == NO_SUCCESSION
+
+
+def succession_after_restart(written: Succession) -> Succession:
+    """Return what both stores make of the file `replaced`, on a node of the cluster `OWN_ID`."""
+    directory = FaultyDirectory()
+    founded(directory)
+    in_both(directory, replaced.write_replaced, written)
+    compare_openings(directory, SMALL)
+    return stored_succession(open_store(directory))
 
 
 def test_the_comparison_notices_different_bytes(monkeypatch: pytest.MonkeyPatch) -> None:

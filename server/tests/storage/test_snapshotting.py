@@ -1,4 +1,4 @@
-"""Tests the snapshot helper process while the store is open and in use."""
+"""Tests the snapshot helper process, and other reads, while the store is open and in use."""
 
 from __future__ import annotations
 
@@ -15,12 +15,22 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_from, make_snapshot
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.raft.messages import BATCH, NOOP, Entry, HardState
+from ticketing_server.raft.messages import BATCH, NOOP, Entry, HardState, Snapshot
+from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Store
+from ticketing_server.storage.wal import read_log, segment_name
 from ticketing_server.table import batches
 from ticketing_server.table.link import Link
 
-from tests.storage.stores import CLUSTER, FOUNDING, SMALL, entropy, save_of
+from tests.storage.stores import (
+    CLUSTER,
+    FOUNDING,
+    SMALL,
+    entropy,
+    group_headers,
+    log_up_to,
+    save_of,
+)
 
 ENTRIES = (
     FOUNDING,
@@ -149,3 +159,30 @@ def test_the_server_is_not_forked(tmp_path: Path, store: Store) -> None:
     os.register_at_fork(before=lambda: forks.append(None))
     uvloop.run(make_snapshot(tmp_path, index=20))
     assert not forks
+
+
+def test_a_reader_beside_a_writer_takes_a_bad_group_for_the_end_of_the_log() -> None:
+    """A read isn't atomic, so it may see half of one group and all of the next."""
+    directory = log_up_to(3)
+    *_, of_entry_2, _ = group_headers(directory, segment=1)
+    directory.flip(segment_name(1), of_entry_2.end - 1, bit=0)
+    replay = read_log(directory, of_entry_2.log_id, is_live=True).replay
+    assert replay.entries == [FOUNDING]
+    with pytest.raises(UnusableDirectory, match="a record has changed"):
+        read_log(directory, of_entry_2.log_id)
+
+
+def test_a_snapshot_that_is_replaced_during_a_read_is_not_reported_as_lost(
+    store: Store, directory: RealDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The writer's thread may delete the old file at any time, which is no sign of a bad disk."""
+    store.put_snapshot(Snapshot(index=10, term=1, stamp=100, configuration=CLUSTER), b"old")
+    read = directory.read
+
+    def replace_and_read(name: str) -> bytes:
+        store.put_snapshot(Snapshot(index=20, term=1, stamp=200, configuration=CLUSTER), b"new")
+        return read(name)
+
+    monkeypatch.setattr(directory, "read", replace_and_read)
+    assert store.read_snapshot(10) is None
+    assert store.snapshot.index == 20
