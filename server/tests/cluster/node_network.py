@@ -72,10 +72,26 @@ restarts.
 TABLES = (PythonTable, CompiledTable) if HAS_ENGINE else (PythonTable,)
 
 
-def numbers(seed: int) -> Iterator[int]:
+def random_numbers(seed: int) -> Iterator[int]:
     drawn = Random(seed)
     while True:
         yield drawn.getrandbits(64)
+
+
+def hello_frame(
+    peered: Peered, client: int, connection: int = 1, secret: bytes = SECRET, **changes: Any
+) -> bytes:
+    """Return a client's answer to the greeting that a connection has received."""
+    fields: dict[str, Any] = {
+        "version": 4,
+        "client_id": client,
+        "connection": connection,
+        "client_nonce": client_nonce(SPEC, bytes(16), connection),
+        "label": b"test:1;python/0.1.0",
+    }
+    fields |= changes
+    fields["mac"] = mac(SPEC, secret, peered.greeting, fields)
+    return encode(SPEC, "client", "hello", fields)
 
 
 class Host:
@@ -103,18 +119,18 @@ class Host:
         self.starts += 1
         self.node = ClusterNode(
             NodeSettings(
-                self.slot,
-                network.size,
-                self.node_id,
-                b"",
-                network.size == 1,
-                network.addresses,
-                5000,
-                1 if self.slot in network.old else TABLE_VERSION,
+                slot=self.slot,
+                slots=network.size,
+                node_id=self.node_id,
+                cluster_id=b"",
+                is_durable_alone=network.size == 1,
+                addresses=network.addresses,
+                failover_grace_ms=5000,
+                table_version=1 if self.slot in network.old else TABLE_VERSION,
             ),
             self.disk.restored(),
             self.disk.file,
-            numbers(self.node_id * 1000 + self.starts),
+            random_numbers(self.node_id * 1000 + self.starts),
             lambda: WALL_MS,
             {3: SessionV3, 4: Session},
             network.now,
@@ -162,16 +178,7 @@ class Host:
     ) -> Peered:
         """Open a connection and send a hello."""
         peered = self.open()
-        fields: dict[str, Any] = {
-            "version": 4,
-            "client_id": client,
-            "connection": connection,
-            "client_nonce": client_nonce(SPEC, bytes(16), connection),
-            "label": b"test:1;python/0.1.0",
-        }
-        fields |= changes
-        fields["mac"] = mac(SPEC, secret, peered.greeting, fields)
-        self.feed(peered, encode(SPEC, "client", "hello", fields))
+        self.feed(peered, hello_frame(peered, client, connection, secret, **changes))
         return peered
 
     def welcome(
@@ -218,7 +225,7 @@ class Host:
     def store_snapshot(self, snapshot: Snapshot, file: bytes, base_index: int) -> None:
         self.disk.snapshot, self.disk.file = snapshot, file
         self.disk.entries = {i: e for i, e in self.disk.entries.items() if i > base_index}
-        self.interpreter.snapshot_written(self.node, snapshot, True, self.now)
+        self.interpreter.snapshot_written(self.node, snapshot, is_stored=True, now_ns=self.now)
 
     def make_snapshot(self, index: int) -> None:
         self.network.making.append((self, index))
@@ -428,7 +435,7 @@ class Network:
         self.now = until
         self.settle()
 
-    def agree(self) -> None:
+    def assert_replicas_agree(self) -> None:
         """Check that all running, reachable nodes converge on the same table."""
         running = [host.node for host in self.hosts if host.slot not in self.down | self.cut]
         for _ in range(100):
@@ -463,6 +470,14 @@ def founded(
     network.connect()
     network.run(6 * SECOND)
     return network
+
+
+def durable_server(policy: SnapshotPolicy | None = None) -> tuple[Network, Host]:
+    """Return a cluster of one that has just begun its first term, and its host."""
+    network = Network(size=1, policy=policy)
+    network.connect()
+    network.settle()
+    return network, network.hosts[0]
 
 
 def granted(frames: list[Frame]) -> int:

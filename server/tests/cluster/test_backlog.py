@@ -14,11 +14,14 @@ LIMIT = 20_000
 WINDOW = 10_000
 
 
-def test_a_slow_follower_s_backlog_is_bounded_and_it_catches_up(
+def test_a_slow_followers_backlog_is_bounded_and_it_catches_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """A follower with too much to apply stops acknowledging, or it would run out of memory."""
     monkeypatch.setattr(backlog, "BYTES_MAX", LIMIT)
-    monkeypatch.setattr("ticketing_server.raft.core.Windows", lambda: Windows(2_000, bytes=WINDOW))
+    monkeypatch.setattr(
+        "ticketing_server.raft.core.Windows", lambda: Windows(append_bytes=2_000, bytes=WINDOW)
+    )
     network = founded()
     leader = network.leader()
     slow, term = leader.followers()[0], leader.node.raft.term
@@ -36,5 +39,5 @@ def test_a_slow_follower_s_backlog_is_bounded_and_it_catches_up(
         unapplied = slow.node.raft.log.slice(slow.node.replica.index + 1)
         assert LIMIT < sum(entry.size for entry in unapplied) <= LIMIT + 2 * WINDOW
     network.run(SECOND)
-    network.agree()
+    network.assert_replicas_agree()
     assert network.leader().node.raft.term == term

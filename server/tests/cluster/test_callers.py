@@ -21,7 +21,7 @@ class Load:
     """Sends requests to a durable server, and records how long each waits for its reply."""
 
     def __init__(self, clients: int) -> None:
-        self.network = Network(1)
+        self.network = Network(size=1)
         self.network.connect()
         self.network.run(6 * SECOND)
         self.host = self.network.hosts[0]
@@ -65,7 +65,7 @@ class Load:
         self.host.feed(self.clients[client], encode(SPEC, "client", "acquire", fields))
 
 
-def in_step(clients: int) -> Load:
+def closed_loop_load(clients: int) -> Load:
     load = Load(clients)
     for client in range(clients):
         load.send(client, client * 300 * US)
@@ -79,7 +79,8 @@ def think_times(clients: int) -> list[int]:
 
 @pytest.mark.parametrize("clients", [1, 2, 8, 32])
 def test_callers_that_come_back_at_once_wait_for_one_sync(clients: int) -> None:
-    waits = in_step(clients).run(10 * clients, think_times(clients))
+    """Their requests share one entry. In two groups, each would also wait for the other's sync."""
+    waits = closed_loop_load(clients).run(10 * clients, think_times(clients))
     assert max(waits) <= SYNC_NS + max(think_times(clients)) - min(think_times(clients))
 
 
@@ -97,7 +98,7 @@ def test_requests_that_arrive_at_random_are_not_delayed(monkeypatch: pytest.Monk
 
 
 def test_a_caller_that_stays_away_delays_the_others_once_and_briefly() -> None:
-    load = in_step(4)
+    load = closed_loop_load(4)
     think_ns = [*think_times(3), 60 * SECOND]
     waits = load.run(30, think_ns)
     assert SYNC_NS + 100 * US < max(waits) < 2 * SYNC_NS
@@ -105,7 +106,7 @@ def test_a_caller_that_stays_away_delays_the_others_once_and_briefly() -> None:
 
 
 def test_the_server_stops_waiting_for_callers_that_have_become_slow() -> None:
-    load = in_step(2)
+    load = closed_loop_load(2)
     think_ns = [10 * SYNC_NS, 13 * SYNC_NS]
     load.run(30, think_ns)
     assert min(load.run(20, think_ns)) == SYNC_NS

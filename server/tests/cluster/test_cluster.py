@@ -2,33 +2,35 @@
 
 from __future__ import annotations
 
+from ticketing_server.protocol import constants_gen as c
+
 from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
 from tests.dispatcher.dispatcher_driver import Peered
 
 
-def test_founds_elects_replicates_and_names_the_leader() -> None:
+def test_a_new_cluster_elects_a_leader_that_grants_while_followers_redirect() -> None:
     network = founded()
     leader = network.leader()
     peered, welcome = leader.welcome(client=7)
-    assert welcome["role"] == 1
+    assert welcome["role"] == c.ROLE_LEADER
     assert welcome["leader"] == network.addresses[leader.slot]
-    assert peered.greeting[8:10] == bytes((1, leader.slot))
+    assert peered.greeting[8:10] == bytes((c.MODE_CLUSTER, leader.slot))
     leader.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=60_000, key=b"k")
     assert peered.take() == []
     network.settle()
     granted(peered.take())
     network.run(200 * MS)
-    network.agree()
+    network.assert_replicas_agree()
     for host in network.hosts:
         assert host.events.count("in_cluster") == 1
         if host is not leader:
             follower, said = host.welcome(client=8)
-            assert said["role"] == 2
+            assert said["role"] == c.ROLE_FOLLOWER
             assert said["leader"] == network.addresses[leader.slot]
             assert said["fingerprint"] == welcome["fingerprint"]
             host.request(follower, "acquire", request_id=1, wait_ms=0, lease_ms=1, key=b"x")
             ((name, fields),) = follower.take()
-            assert (name, fields["code"]) == ("error", 10)
+            assert (name, fields["code"]) == ("error", c.ERROR_NOT_SERVING)
 
 
 def acquire(host: Host, peered: Peered, request_id: int, key: bytes = b"k", **fields: int) -> None:
@@ -36,19 +38,16 @@ def acquire(host: Host, peered: Peered, request_id: int, key: bytes = b"k", **fi
     host.request(peered, "acquire", request_id=request_id, key=key, **asked)
 
 
-def test_nobody_leads_before_the_founding() -> None:
-    """REQ-LEAD-NOTSERVING: a node rejects requests until the cluster has been formed.
-
-    The node reports role 3 (no leader known), and sends a leader frame once a leader is elected.
-    """
-    network = Network(3)
+def test_a_node_refuses_requests_until_its_cluster_is_founded() -> None:
+    """REQ-LEAD-FOLLOWER, REQ-LEAD-NOTIFY: the node names the leader as soon as there is one."""
+    network = Network(size=3)
     host = network.hosts[1]
     peered, welcome = host.welcome(client=1)
-    assert (welcome["role"], welcome["leader"]) == (3, b"")
+    assert (welcome["role"], welcome["leader"]) == (c.ROLE_UNKNOWN, b"")
     assert welcome["fingerprint"] == bytes(32)
-    acquire(host, peered, 1)
+    acquire(host, peered, request_id=1)
     ((name, fields),) = peered.take()
-    assert (name, fields["request_id"], fields["code"]) == ("error", 1, 10)
+    assert (name, fields["request_id"], fields["code"]) == ("error", 1, c.ERROR_NOT_SERVING)
     host.request(peered, "ping", echo=5)
     assert peered.take() == [("ping", {"echo": 5})]
     network.connect()
@@ -57,37 +56,35 @@ def test_nobody_leads_before_the_founding() -> None:
     network.settle()
     leader = network.leader()
     assert peered.take() == [("leader", {"leader": network.addresses[leader.slot]})]
-    acquire(host, peered, 2)
-    assert [fields["code"] for _, fields in peered.take()] == [10]
+    acquire(host, peered, request_id=2)
+    assert [fields["code"] for _, fields in peered.take()] == [c.ERROR_NOT_SERVING]
     assert peered.close == "no"
 
 
-def test_who_was_welcomed_by_a_follower_is_refused_for_ever() -> None:
+def test_a_connection_to_a_follower_stays_refused_after_that_node_is_elected() -> None:
+    """REQ-LEAD-FOLLOWER: otherwise, a later request could overtake one that was refused."""
     network = founded()
     old = network.leader()
     target = old.followers()[0]
     peered, welcome = target.welcome(client=1)
-    assert welcome["role"] == 2
+    assert welcome["role"] == c.ROLE_FOLLOWER
     assert old.node.transfer(target.slot, network.now)
     old.turn()
     network.run(SECOND)
     assert network.leader() is target
     assert peered.take() == [("leader", {"leader": network.addresses[target.slot]})]
-    acquire(target, peered, 1)
+    acquire(target, peered, request_id=1)
     network.settle()
-    assert [fields["code"] for _, fields in peered.take()] == [10]
+    assert [fields["code"] for _, fields in peered.take()] == [c.ERROR_NOT_SERVING]
     again, welcome = target.welcome(client=1, connection=2)
-    assert welcome["role"] == 1
-    acquire(target, again, 1)
+    assert welcome["role"] == c.ROLE_LEADER
+    acquire(target, again, request_id=1)
     network.settle()
     granted(again.take())
 
 
 def test_a_transfer_sends_clients_to_the_new_leader() -> None:
-    """REQ-LEAD-LOSS: after transferring leadership, a node notifies its clients.
-
-    It sends each client a leader frame, and then stops all I/O on those connections.
-    """
+    """REQ-LEAD-CHANGE: the old leader sends a `leader` frame, and answers nothing after it."""
     network = founded()
     old = network.leader()
     peered, _ = old.welcome(client=1)
@@ -96,7 +93,7 @@ def test_a_transfer_sends_clients_to_the_new_leader() -> None:
     assert not old.node.serving.reads_clients
     old.turn()
     network.settle()
-    acquire(old, peered, 1)
+    acquire(old, peered, request_id=1)
     network.run(500 * MS)
     new = network.leader()
     assert new is not old
@@ -105,62 +102,65 @@ def test_a_transfer_sends_clients_to_the_new_leader() -> None:
         # The old leader stepped down before it knew who the new leader was.
         assert client.take() == [("leader", {"leader": b""})]
         assert client.close == "linger"
-    acquire(old, peered, 2)
+    acquire(old, peered, request_id=2)
     assert peered.take() == []
     assert "leader_changed" in old.events
 
 
-def test_a_leader_that_is_cut_off_answers_nothing_and_gives_up() -> None:
+def test_an_isolated_leader_answers_nothing_and_steps_down() -> None:
+    """REQ-LEAD-MAJORITY: otherwise, it could grant a key that the new leader grants too."""
     network = founded()
     old = network.leader()
     peered, _ = old.welcome(client=1)
     network.isolate(old, is_noticed=False)
-    acquire(old, peered, 1)
+    acquire(old, peered, request_id=1)
     network.run(400 * MS)
     assert peered.take() == []
     late, welcome = old.welcome(client=2)
-    assert (welcome["role"], welcome["leader"]) == (3, b"")
+    assert (welcome["role"], welcome["leader"]) == (c.ROLE_UNKNOWN, b"")
     network.run(SECOND)
     assert peered.take() == [("leader", {"leader": b""})]
     assert peered.close == "linger"
     new = network.leader()
     again, _ = new.welcome(client=1, connection=2)
-    acquire(new, again, 1)
+    acquire(new, again, request_id=1)
     network.settle()
     token = granted(again.take())
     late.take()
     network.heal()
     network.run(SECOND)
     assert late.take() == [("leader", {"leader": network.addresses[new.slot]})]
-    network.agree()
+    network.assert_replicas_agree()
     (ticket,), _ = new.node.serving.overview(10)
     assert ticket.token == token
 
 
-def test_a_dead_leader_is_not_named() -> None:
+def test_a_follower_does_not_send_clients_to_a_disconnected_leader() -> None:
+    """REQ-LEAD-NOTIFY: the client learns of the next leader, instead of dialling a dead one."""
     network = founded()
     old = network.leader()
     follower = old.followers()[0]
     network.crash(old)
     peered, welcome = follower.welcome(client=1)
-    assert (welcome["role"], welcome["leader"]) == (3, b"")
+    assert (welcome["role"], welcome["leader"]) == (c.ROLE_UNKNOWN, b"")
     network.run(2 * SECOND)
     assert peered.take() == [("leader", {"leader": network.addresses[network.leader().slot]})]
 
 
 def test_a_failover_keeps_the_queue() -> None:
+    """REQ-LEAD-QUEUE, REQ-HELDBACK-PLACE: the first waiter to reconnect can't jump the queue."""
     network = founded()
     old = network.leader()
     clients = [old.welcome(client=client)[0] for client in (1, 2, 3)]
     for peered in clients:
-        acquire(old, peered, 1, wait_ms=FOREVER)
+        acquire(old, peered, request_id=1, wait_ms=FOREVER)
         network.settle()
     token = granted(clients[0].take())
     network.crash(old)
     network.run(2 * SECOND)
     new = network.leader()
     third, _ = new.welcome(client=3, connection=2)
-    acquire(new, third, 1, wait_ms=FOREVER)
+    acquire(new, third, request_id=1, wait_ms=FOREVER)
     first, _ = new.welcome(client=1, connection=2)
     new.request(first, "release", request_id=2, token=token, key=b"k")
     network.settle()
@@ -170,53 +170,57 @@ def test_a_failover_keeps_the_queue() -> None:
     assert third.take() == []
     assert new.node.serving.counters().waiters_held_back == 1
     second, _ = new.welcome(client=2, connection=2)
-    acquire(new, second, 1, wait_ms=FOREVER)
+    acquire(new, second, request_id=1, wait_ms=FOREVER)
     network.settle()
     assert granted(second.take()) > token
     network.run(200 * MS)
     assert third.take() == []
 
 
-def test_who_does_not_come_back_is_passed_over_after_the_grace() -> None:
+def test_a_waiter_that_does_not_reconnect_is_skipped_after_the_failover_grace() -> None:
+    """REQ-HELDBACK-GRACE: otherwise, a dead client would block everyone behind it."""
     network = founded()
     old = network.leader()
     clients = [old.welcome(client=client)[0] for client in (1, 2)]
     for peered in clients:
-        acquire(old, peered, 1, wait_ms=FOREVER, lease_ms=1000)
+        acquire(old, peered, request_id=1, wait_ms=FOREVER, lease_ms=1000)
         network.settle()
     network.crash(old)
     network.run(2 * SECOND)
     new = network.leader()
     third, _ = new.welcome(client=3)
-    acquire(new, third, 1, wait_ms=FOREVER)
+    acquire(new, third, request_id=1, wait_ms=FOREVER)
     network.run(2 * SECOND)
     assert third.take() == []
     network.run(3 * SECOND)
     granted(third.take())
 
 
-def test_a_take_over_on_one_node_detaches_first() -> None:
+def test_a_takeover_detaches_the_old_connections_waiter() -> None:
+    """REQ-TAKEOVER-DETACH: the waiter gets no grant until the new connection repeats it."""
     network = founded()
     leader = network.leader()
     holder, _ = leader.welcome(client=9)
-    acquire(leader, holder, 1)
+    acquire(leader, holder, request_id=1)
     old, _ = leader.welcome(client=1)
-    acquire(leader, old, 1, wait_ms=FOREVER)
+    acquire(leader, old, request_id=1, wait_ms=FOREVER)
     network.settle()
     token = granted(holder.take())
     new, _ = leader.welcome(client=1, connection=2)
     network.settle()
-    assert [(name, fields["code"]) for name, fields in old.take()] == [("error", 7)]
+    assert [(name, fields["code"]) for name, fields in old.take()] == [
+        ("error", c.ERROR_TAKEN_OVER)
+    ]
     assert old.close == "linger"
     leader.request(holder, "release", request_id=2, token=token, key=b"k")
     network.settle()
     assert new.take() == []
-    acquire(leader, new, 1, wait_ms=FOREVER)
+    acquire(leader, new, request_id=1, wait_ms=FOREVER)
     network.settle()
     granted(new.take())
 
 
-def test_ids_of_both_versions_of_the_table_and_of_the_cluster_are_the_same_everywhere() -> None:
+def test_every_node_reports_the_same_leader_members_and_cluster_id() -> None:
     network = founded()
     for host in network.hosts:
         status = host.node.cluster_status()
@@ -237,11 +241,12 @@ def test_an_idle_cluster_writes_nothing() -> None:
     assert [host.disk.saves for host in network.hosts] == saves
 
 
-def test_time_passes_in_the_log_each_second_while_something_waits_for_it() -> None:
+def test_the_leader_logs_the_time_every_second_while_a_lease_runs() -> None:
+    """Time comes from the log, so a failover would otherwise prolong the lease by the idle time."""
     network = founded()
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
-    acquire(leader, peered, 1, lease_ms=60_000)
+    acquire(leader, peered, request_id=1, lease_ms=60_000)
     network.settle()
     granted(peered.take())
     index = leader.node.replica.index
@@ -252,10 +257,11 @@ def test_time_passes_in_the_log_each_second_while_something_waits_for_it() -> No
 
 
 def test_a_forced_release_goes_through_the_log() -> None:
+    """REQ-DROP-OPERATOR: a release on only one node would be undone by a failover."""
     network = founded()
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
-    acquire(leader, peered, 1)
+    acquire(leader, peered, request_id=1)
     network.settle()
     token = granted(peered.take())
     follower = leader.followers()[0]
@@ -266,27 +272,28 @@ def test_a_forced_release_goes_through_the_log() -> None:
     assert leader.node.serving.force_release(b"k", token)
     leader.turn()
     network.settle()
-    assert peered.take() == [("dropped", {"token": token, "reason": 2})]
+    assert peered.take() == [("dropped", {"token": token, "reason": c.DROP_OPERATOR})]
     network.run(200 * MS)
     assert all(host.node.table.counts().tickets == 0 for host in network.hosts)
     assert "force_released" in leader.events
     assert "force_released" not in follower.events
 
 
-def test_a_node_that_drains_does_not_take_the_lead() -> None:
+def test_a_draining_follower_does_not_become_leader() -> None:
+    """It is about to exit, so its election would cause a second failover."""
     network = founded()
     old = network.leader()
     leaving, other = old.followers()
     leaving.node.serving.drain(network.now)
     leaving.turn()
     late = leaving.open()
-    assert [fields["code"] for _, fields in late.take()] == [10]
+    assert [fields["code"] for _, fields in late.take()] == [c.ERROR_NOT_SERVING]
     network.crash(old)
     network.run(5 * SECOND)
     assert network.leader() is other
 
 
-def test_the_log_says_that_a_leader_is_lost_and_names_each_once() -> None:
+def test_a_follower_logs_each_loss_return_and_change_of_its_leader_once() -> None:
     network = founded()
     leader = network.leader()
     follower = leader.followers()[0]

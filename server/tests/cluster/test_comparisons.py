@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import pytest
 from ticketing_server.cluster.comparisons import Comparisons
 from ticketing_server.cluster.entries import encode_noop
@@ -23,24 +25,27 @@ A node that worded a reply differently would differ from its older peers for goo
 
 
 def test_a_node_that_is_always_behind_compares_the_oldest_report() -> None:
+    """FORMATS.md, "Comparing replicas": if newer reports replaced it, none would be compared."""
     comparisons, replica = Comparisons(), Replica()
     for index in range(9):
-        comparisons.reported(1, index + 3, replica.checksum, replica)
-        comparisons.reported(2, index + 3, b"another checksum", replica)
+        comparisons.reported(slot=1, index=index + 3, checksum=replica.checksum, replica=replica)
+        comparisons.reported(slot=2, index=index + 3, checksum=b"another checksum", replica=replica)
         replica.index += 1
         comparisons.check(replica)
     assert (comparisons.same, comparisons.different) == ({1: 3}, {2: 3})
 
 
 def test_a_report_that_a_snapshot_has_passed_is_dropped() -> None:
+    """Checksums of different entries always differ, so a comparison would be a false alarm."""
     comparisons, replica = Comparisons(), Replica()
-    comparisons.reported(1, 5, b"another checksum", replica)
+    comparisons.reported(slot=1, index=5, checksum=b"another checksum", replica=replica)
     replica.index = 6
     comparisons.check(replica)
     assert (comparisons.awaited, comparisons.same, comparisons.different) == ({}, {}, {})
 
 
 def test_a_report_is_dropped_when_its_peer_disconnects() -> None:
+    """Otherwise, the slot's next node would be blamed for the report."""
     network = founded()
     leader = network.leader()
     gone, connected = leader.followers()
@@ -52,48 +57,73 @@ def test_a_report_is_dropped_when_its_peer_disconnects() -> None:
     assert leader.node.comparisons.different == {connected.slot: 1}
 
 
-@pytest.mark.parametrize(
-    ("entries_ahead", "terms_ahead", "accepted", "differences"),
-    [
-        pytest.param(1, 0, True, 1, id="beyond the log"),
-        pytest.param(0, 0, True, 0, id="end of the log"),
-        pytest.param(1, -1, True, 0, id="earlier term"),
-        pytest.param(1, 1, True, 0, id="later term"),
-        pytest.param(1, 0, False, 0, id="rejected"),
-    ],
-)
-def test_a_leader_counts_an_accepted_index_beyond_its_log_as_a_difference(
-    entries_ahead: int, terms_ahead: int, accepted: bool, differences: int
-) -> None:
+class ReplyCase(NamedTuple):
+    entries_ahead: int
+    terms_ahead: int = 0
+    accepted: bool = True
+    differences: int = 0
+
+
+REPLIES = {
+    "beyond the log": ReplyCase(entries_ahead=1, differences=1),
+    "end of the log": ReplyCase(entries_ahead=0),
+    "earlier term": ReplyCase(entries_ahead=1, terms_ahead=-1),
+    "later term": ReplyCase(entries_ahead=1, terms_ahead=1),
+    "rejected": ReplyCase(entries_ahead=1, accepted=False),
+}
+
+
+@pytest.mark.parametrize("case", REPLIES.values(), ids=REPLIES)
+def test_a_leader_counts_an_accepted_index_beyond_its_log_as_a_difference(case: ReplyCase) -> None:
+    """FORMATS.md, "Comparing replicas": such a reply proves that committed entries were lost."""
     network = founded()
     leader = network.leader()
     follower = leader.followers()[0]
     reply = AppendReply(
         sender=follower.node_id,
         to=leader.node_id,
-        term=leader.node.raft.term + terms_ahead,
-        accepted=accepted,
-        index=leader.node.raft.log.last_index + entries_ahead,
+        term=leader.node.raft.term + case.terms_ahead,
+        accepted=case.accepted,
+        index=leader.node.raft.log.last_index + case.entries_ahead,
         hint_index=0,
         hint_term=0,
         round=0,
     )
     leader.node.step(reply, network.now)
     network.run(SECOND)
-    assert leader.node.comparisons.different[follower.slot] == differences
+    assert leader.node.comparisons.different[follower.slot] == case.differences
     assert not any(host.stop for host in network.hosts)
 
 
 def every_reply(replica: Replica, version: int) -> list[bytes]:
     """Apply a log that causes each of the table's replies and error texts, and return them."""
     limits = Limits(waiters_per_key=1, max_lease_ms=60_000)
-    replica.apply(Entry(1, 1, NOOP, 0, encode_noop(limits, 0, 1, version)))
-    link = Link(1, 1, bytes(range(8)), prefix=b"k\xff" if version >= SHARING_VERSION else b"")
+    replica.apply(
+        Entry(
+            index=1,
+            term=1,
+            kind=NOOP,
+            stamp=0,
+            payload=encode_noop(limits, failover_grace_ms=0, token_floor=1, version=version),
+        )
+    )
+    link = Link(
+        term=1,
+        number=1,
+        client=bytes(range(8)),
+        prefix=b"k\xff" if version >= SHARING_VERSION else b"",
+    )
     replies = []
 
     def apply(run: batches.TurnRun) -> None:
         index = replica.index + 1
-        replica.apply(Entry(index, 1, BATCH, index * SECOND, batches.encode([run])), None, replies)
+        replica.apply(
+            Entry(
+                index=index, term=1, kind=BATCH, stamp=index * SECOND, payload=batches.encode([run])
+            ),
+            None,
+            replies,
+        )
 
     def request(name: str, **fields: object) -> None:
         frame = encode(
@@ -119,6 +149,7 @@ def every_reply(replica: Replica, version: int) -> list[bytes]:
 @pytest.mark.parametrize("table", TABLES)
 @pytest.mark.parametrize("version", range(1, TABLE_VERSION + 1))
 def test_the_replies_of_a_table_version_are_frozen(version: int, table: type) -> None:
+    """The checksum covers the replies, so a new wording would make two releases differ."""
     replica = Replica(table)
     replies = every_reply(replica, version)
     assert replica.checksum.hex() == RELEASED_CHECKSUMS[version], replies

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import FOREVER, SECOND, Network, founded, granted
+from tests.cluster.scripted_host import durable_host
+from tests.cluster.workloads import acquire_frame
 from tests.dispatcher.dispatcher_driver import Peered
 
 
@@ -21,6 +24,7 @@ def line_up(network: Network) -> tuple[int, Peered]:
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_lease_that_ends_during_the_drain_is_handed_on_in_the_next_term(size: int) -> None:
+    """A grant to the closed connection would block the key for a lease that nobody uses."""
     network = founded(size)
     host = network.leader()
     token, waiter = line_up(network)
@@ -45,7 +49,7 @@ def test_a_lease_that_ends_during_the_drain_is_handed_on_in_the_next_term(size: 
 
 
 def test_a_full_disk_that_gets_space_during_the_drain_causes_no_grant() -> None:
-    network = founded(1)
+    network = founded(size=1)
     host = network.leader()
     token, waiter = line_up(network)
     gone, _ = host.welcome(client=3)
@@ -60,3 +64,24 @@ def test_a_full_disk_that_gets_space_during_the_drain_causes_no_grant() -> None:
     host.turn()
     network.run(SECOND)
     assert host.node.table.next_token == token + 1
+
+
+def test_a_waiter_keeps_its_place_across_a_drain(node_kind: Program) -> None:
+    """REQ-HELDBACK-PLACE: if the drain detached the waiter, a newcomer could overtake it."""
+    host = durable_host(node_kind, failover_grace_ms=5_000)
+    holder, waiter = host.connect(client=1), host.connect(client=2)
+    for client in (holder, waiter):
+        host.feed(client, acquire_frame(b"key", wait_ms=FOREVER))
+        host.settle()
+    token = granted(holder.take())
+    host.node.drain(host.now)
+    host.settle()
+    host.restart()
+    assert host.node.force_release(b"key", token)
+    host.settle()
+    newcomer, waiter = host.connect(client=3), host.connect(client=2)
+    for client in (newcomer, waiter):
+        host.feed(client, acquire_frame(b"key", wait_ms=FOREVER))
+        host.settle()
+    assert newcomer.take() == []
+    assert granted(waiter.take()) > token

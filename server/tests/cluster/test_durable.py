@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.messages import HardState
 
 from tests.cluster.node_network import FOREVER, MS, SECOND, WALL_MS, Network, granted
 
 
-def test_founds_itself_serves_and_survives_a_restart() -> None:
-    network = Network(1)
+def test_a_durable_server_grants_after_the_sync_and_keeps_the_ticket_across_a_restart() -> None:
+    """REQ-DURABLE-KEEPS: a server that forgot a reported ticket would grant its key twice."""
+    network = Network(size=1)
     (host,) = network.hosts
     network.settle()
     network.connect()
     network.settle()
     peered, welcome = host.welcome(client=7)
-    assert (welcome["role"], welcome["keepalive_s"], welcome["leader"]) == (0, 5, b"")
+    assert (welcome["role"], welcome["keepalive_s"], welcome["leader"]) == (
+        c.ROLE_STANDALONE,
+        5,
+        b"",
+    )
     assert welcome["fingerprint"] == bytes(32)
-    assert peered.greeting[8:10] == bytes((0, 255))
+    assert peered.greeting[8:10] == bytes((c.MODE_STANDALONE, c.SLOT_STANDALONE))
     host.syncs = False
     host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=60_000, key=b"k")
     assert peered.take() == []
@@ -42,18 +48,19 @@ def test_founds_itself_serves_and_survives_a_restart() -> None:
     assert granted(other.take()) > token
 
 
-def test_founds_itself_after_a_first_write_that_kept_only_its_vote() -> None:
-    network = Network(1)
+def test_a_durable_server_starts_after_a_torn_first_write_that_kept_only_its_vote() -> None:
+    """A node that has voted isn't empty, so it would otherwise never found its cluster of one."""
+    network = Network(size=1)
     (host,) = network.hosts
-    host.disk.hard_state = HardState(2, host.node_id)
+    host.disk.hard_state = HardState(term=2, vote=host.node_id)
     host.begin()
     network.connect()
     network.run(SECOND)
     assert network.leader() is host
 
 
-def test_a_lease_ends_at_its_time() -> None:
-    network = Network(1)
+def test_the_waiter_is_granted_exactly_when_the_lease_ends() -> None:
+    network = Network(size=1)
     (host,) = network.hosts
     network.connect()
     network.run(6 * SECOND)
@@ -71,7 +78,7 @@ def test_a_lease_ends_at_its_time() -> None:
 
 
 def test_an_idle_table_writes_nothing() -> None:
-    network = Network(1)
+    network = Network(size=1)
     (host,) = network.hosts
     network.connect()
     network.run(10 * SECOND)

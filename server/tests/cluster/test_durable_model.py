@@ -23,12 +23,12 @@ LIMITS = Limits(waiters_per_key=3, waiters=6, held_keys=5, max_lease_ms=60_000)
 SPEC_V3 = load_spec("version3")
 
 
-class Both:
+class BothModes:
     """Two dispatchers that receive the same input at the same times."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
-        self.network = Network(1, LIMITS)
+        self.network = Network(size=1, limits=LIMITS)
         (self.host,) = self.network.hosts
         self.network.connect()
         self.network.run(6 * SECOND)
@@ -59,7 +59,7 @@ class Both:
             said[output.connection] = said.get(output.connection, b"") + output.data
             closes[output.connection] = output.close
         for number, peered in self.host.clients.items():
-            assert isinstance(peered, Raw)
+            assert isinstance(peered, RawOutput)
             data = peered.data[before[number] :]
             mine = said.get(number, b"")
             if not self.greetings[number]:
@@ -114,7 +114,7 @@ class Both:
         number = self.next_connection
         self.protocols[number] = protocol
         self.greetings[number] = b""
-        self.host.clients[number] = Raw(number)
+        self.host.clients[number] = RawOutput(number)
         peer = Peer("tcp", f"127.0.0.1:{number}", protocol)
         drawn_client = client if self.random.random() < 0.1 else 100 + number
         entropy = number.to_bytes(16, "big") + drawn_client.to_bytes(8, "big") + bytes(8)
@@ -229,7 +229,7 @@ class Both:
         self.turn()
 
 
-class Raw(Peered):
+class RawOutput(Peered):
     """Records the raw bytes sent to a connection."""
 
     data: bytes = b""
@@ -242,17 +242,17 @@ class Raw(Peered):
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_the_same_script_has_the_same_replies(seed: int) -> None:
-    both = Both(seed)
+def test_memory_mode_and_durable_mode_give_the_same_replies(seed: int) -> None:
+    both = BothModes(seed)
     for _ in range(120):
         both.step()
     assert both.tokens
 
 
 @pytest.mark.parametrize("seed", range(40, 48))
-def test_the_log_alone_makes_the_same_table(seed: int) -> None:
-    """Replaying the log reproduces the leader's live lock table."""
-    both = Both(seed)
+def test_replaying_the_log_rebuilds_the_live_table(seed: int) -> None:
+    """State that bypassed the log would be missing on followers, and after a restart."""
+    both = BothModes(seed)
     for _ in range(60):
         both.step()
     disk, live = both.host.disk, both.host.node.replica

@@ -30,31 +30,32 @@ class Recorder:
 
 
 def snapshot(index: int) -> Snapshot:
-    return Snapshot(index, 1, 0, Configuration())
+    return Snapshot(index=index, term=1, stamp=0, configuration=Configuration())
 
 
-ONE, TWO, THREE = (HeartbeatReply(1, 2, 1, number) for number in range(3))
+ONE, TWO, THREE = (HeartbeatReply(sender=1, to=2, term=1, round=number) for number in range(3))
 
 
-def test_each_effect_is_carried_out_in_its_order() -> None:
+def test_effects_are_carried_out_in_a_fixed_order() -> None:
+    """For example, an old peer must be disconnected before it is sent entries it can't read."""
     io = Recorder()
     interpreter = Interpreter(io)
     interpreter.carry_out(NodeEffects())
     assert io.take() == []
-    install = InstallSnapshot(1, 2, 1, snapshot(3), 1)
-    save = Save(1, None, snapshot(9), ())
+    install = InstallSnapshot(sender=1, to=2, term=1, snapshot=snapshot(3), round=1)
+    save = Save(number=1, hard_state=None, snapshot=snapshot(9), entries=())
     interpreter.carry_out(
         NodeEffects(
-            save,
-            (ONE, install),
-            (TWO,),
-            1,
-            b"installed",
-            8,
-            Compacted(snapshot(5), b"own"),
-            4,
-            ((6, "old"),),
-            Stop("copied", "file"),
+            save=save,
+            now=(ONE, install),
+            after_sync=(TWO,),
+            after=1,
+            install=b"installed",
+            make_snapshot=8,
+            compacted=Compacted(snapshot(5), b"own"),
+            base_index=4,
+            disconnect=((6, "old"),),
+            stop=Stop("copied", "file"),
             met_cluster=b"met",
             succession=NO_SUCCESSION,
         )
@@ -76,6 +77,7 @@ def test_each_effect_is_carried_out_in_its_order() -> None:
 
 
 def test_messages_wait_for_the_sync_of_their_save() -> None:
+    """Raft, figure 2: a node stores its state before it replies, or a crash could undo a vote."""
     io = Recorder()
     interpreter = Interpreter(io)
     for number, message in ((1, ONE), (2, TWO), (4, THREE)):
@@ -89,23 +91,24 @@ def test_messages_wait_for_the_sync_of_their_save() -> None:
     assert io.take() == [("send", THREE)]
 
 
-def test_the_file_of_an_own_snapshot_is_there_until_it_is_on_disk() -> None:
+def test_a_nodes_own_snapshot_stays_in_memory_until_it_is_stored() -> None:
+    """The log is already compacted, so a lagging follower has nothing else to catch up from."""
     interpreter = Interpreter(Recorder())
     for index in (5, 7):
         interpreter.carry_out(NodeEffects(compacted=Compacted(snapshot(index), b"%d" % index)))
-    node = Network(1).hosts[0].node
-    interpreter.snapshot_written(node, snapshot(5), True, 0)
-    interpreter.snapshot_written(node, snapshot(7), False, 0)
+    node = Network(size=1).hosts[0].node
+    interpreter.snapshot_written(node, snapshot(5), is_stored=True, now_ns=0)
+    interpreter.snapshot_written(node, snapshot(7), is_stored=False, now_ns=0)
     assert interpreter.file_of(snapshot(5)) is None
     assert interpreter.file_of(snapshot(7)) == b"7"
-    interpreter.snapshot_written(node, snapshot(7), True, 0)
+    interpreter.snapshot_written(node, snapshot(7), is_stored=True, now_ns=0)
     assert interpreter.file_of(snapshot(7)) is None
 
 
-def test_a_leaders_snapshot_replaces_the_own_one() -> None:
+def test_a_leaders_snapshot_replaces_the_nodes_own_in_memory_until_it_is_synced() -> None:
     interpreter = Interpreter(Recorder())
     interpreter.carry_out(NodeEffects(compacted=Compacted(snapshot(5), b"own")))
-    save = Save(1, None, snapshot(9), ())
+    save = Save(number=1, hard_state=None, snapshot=snapshot(9), entries=())
     with pytest.raises(AssertionError, match="no file for the snapshot of entry 9"):
         interpreter.carry_out(NodeEffects(save))
     interpreter.carry_out(NodeEffects(save, install=b"installed"))

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from ticketing_server.cluster.values import SnapshotPolicy
+from ticketing_server.protocol import constants_gen as c
 from ticketing_spec.codec import encode
 
 from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded
@@ -36,7 +37,7 @@ class Client:
     def connect(self, host: Host) -> None:
         self.connection += 1
         peered, welcome = host.welcome(self.number, self.connection)
-        self.peered = peered if welcome["role"] == 1 else None
+        self.peered = peered if welcome["role"] == c.ROLE_LEADER else None
         self.host = host
         if self.peered is not None and self.unanswered:
             host.feed(peered, b"".join(self.unanswered[i] for i in sorted(self.unanswered)))
@@ -109,7 +110,7 @@ def disturb(network: Network, random: Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_faults(seed: int) -> None:
+def test_replicas_converge_after_random_faults(seed: int) -> None:
     random = Random(seed)
     network = founded(policy=POLICY)
     clients = [Client(number, random) for number in range(1, 6)]
@@ -130,6 +131,6 @@ def test_faults(seed: int) -> None:
     network.heal()
     network.run(10 * SECOND)
     network.leader()
-    network.agree()
+    network.assert_replicas_agree()
     tokens = [host.node.table.next_token for host in network.hosts]
     assert len(set(tokens)) == 1

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_spec.codec import encode
 
 from tests.cluster.node_network import FOREVER, SECOND, Host, Network, founded, granted
-from tests.dispatcher.dispatcher_driver import SPEC, Peered
+from tests.dispatcher.dispatcher_driver import SECRET, SPEC, Named, Peered
 
 
 def wait_for(number: int, *keys: bytes) -> bytes:
@@ -46,8 +47,8 @@ def test_only_a_set_with_a_new_key_is_refused(size: int) -> None:
 
 
 def test_resent_requests_pass_after_a_failover() -> None:
-    """REQ-ACQUIRE-HELD, REQ-ACQUIRE-WAITS."""
-    network, old, _, token = overfull(3)
+    """REQ-ACQUIRE-HELD, REQ-ACQUIRE-WAITS: a full table costs nobody a ticket or a place."""
+    network, old, _, token = overfull(size=3)
     assert old.node.transfer(None, network.now)
     old.turn()
     network.run(SECOND)
@@ -64,9 +65,20 @@ def test_resent_requests_pass_after_a_failover() -> None:
 
 
 def test_sets_are_admitted_as_soon_as_the_keys_fit_again() -> None:
-    network, host, peered, token = overfull(1)
+    network, host, peered, token = overfull(size=1)
     host.request(peered, "release", request_id=5, token=token, key=b"a")
     assert sorted(replies(network, peered)) == [("granted", 3), ("released", 5)]
     host.feed(peered, wait_for(6, b"c", b"new"))
     assert replies(network, peered) == []
     assert host.node.table.waiting_sets == 1
+
+
+def test_a_refusal_does_not_reveal_whether_another_teams_key_is_in_use() -> None:
+    """REQ-ACCESS-PREFIX: the held key and the new one get the same reply."""
+    network, host, _, _ = overfull(size=1)
+    secrets = (Named("test", SECRET), Named("team", b"a team's secret", prefix=b"team/"))
+    host.node.serving.configure(network.limits, secrets, network.now)
+    peered, _ = host.welcome(client=2, secret=secrets[1].value)
+    host.feed(peered, wait_for(1, b"a", b"b") + wait_for(2, b"a", b"new"))
+    network.settle()
+    assert [fields.get("code") for _, fields in peered.take()] == [c.ERROR_FORBIDDEN] * 2

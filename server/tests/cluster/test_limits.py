@@ -6,18 +6,31 @@ import pytest
 from ticketing_server.cluster import node, proposals
 from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX
 from ticketing_server.cluster.serving import OUTSTANDING_MAX
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.messages import Entry
+from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
-from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
+from tests.cluster.node_network import (
+    FOREVER,
+    MS,
+    SECOND,
+    Host,
+    Network,
+    durable_server,
+    founded,
+    granted,
+)
+from tests.cluster.scripted_host import durable_host
+from tests.cluster.workloads import acquire_frame
 from tests.dispatcher.dispatcher_driver import SPEC, Peered
 
 
-def alone() -> tuple[Network, Host]:
-    network = Network(1)
-    network.connect()
+def idle_durable_server() -> tuple[Network, Host]:
+    """Return a durable server whose failover grace has ended."""
+    network, host = durable_server()
     network.run(6 * SECOND)
-    return network, network.hosts[0]
+    return network, host
 
 
 def requests(first: int, count: int) -> bytes:
@@ -42,14 +55,14 @@ def unsynced(host: Host) -> list[Entry]:
     ],
     ids=["almost idle", "light load", "heavy load", "slow disk"],
 )
-def test_only_a_light_load_waits_for_a_recent_entry(
+def test_requests_are_held_for_batching_only_under_a_light_load(
     first: int, count: int, delay_ns: int, in_flight: int
 ) -> None:
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
     host.syncs = False
-    host.feed(peered, requests(1, first))
+    host.feed(peered, requests(first=1, count=first))
     network.now += delay_ns
     host.feed(peered, requests(first + 1, count))
     assert len(unsynced(host)) == in_flight
@@ -59,13 +72,13 @@ def test_only_a_light_load_waits_for_a_recent_entry(
     assert [name for name, _ in peered.take()] == ["granted"] * (first + count)
 
 
-def test_two_entries_are_unsynced_and_what_comes_meanwhile_is_the_next() -> None:
-    network, host = alone()
+def test_requests_share_the_next_entry_while_two_entries_are_unsynced() -> None:
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
     host.syncs = False
     for number in range(1, 8):
-        host.feed(peered, requests(number, 1))
+        host.feed(peered, requests(first=number, count=1))
         assert host.node.serving.reads_clients
     first = unsynced(host)
     assert len(first) == 2
@@ -79,9 +92,9 @@ def test_two_entries_are_unsynced_and_what_comes_meanwhile_is_the_next() -> None
     assert [fields["request_id"] for _, fields in peered.take()] == [3, 4, 5, 6, 7]
 
 
-def test_time_waits_for_the_disk_too() -> None:
+def test_a_lease_expires_only_when_the_log_can_record_it() -> None:
     """Lease expiry is postponed while two log entries are waiting to be synced to disk."""
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     fields = {"request_id": 1, "wait_ms": 0, "lease_ms": 500, "key": b"k"}
     host.request(peered, "acquire", **fields)
@@ -89,26 +102,27 @@ def test_time_waits_for_the_disk_too() -> None:
     token = granted(peered.take())
     host.syncs = False
     for number in (2, 3):
-        host.feed(peered, requests(number, 1))
+        host.feed(peered, requests(first=number, count=1))
     network.run(2 * SECOND)
     assert len(unsynced(host)) == 2
     assert peered.take() == []
     host.syncs = True
     host.turn()
     network.settle()
-    assert ("dropped", {"token": token, "reason": 1}) in peered.take()
+    assert ("dropped", {"token": token, "reason": c.DROP_LEASE_OVER}) in peered.take()
 
 
-def test_nothing_is_read_while_a_whole_entry_waits() -> None:
-    network, host = alone()
+def test_no_client_is_read_while_a_full_entry_is_queued() -> None:
+    """Without this back-pressure, a slow disk would let the queue grow without limit."""
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
     host.syncs = False
-    host.feed(peered, requests(1, 1))
-    host.feed(peered, requests(2, 1))
-    host.feed(peered, requests(3, REQUESTS_MAX - 1))
+    host.feed(peered, requests(first=1, count=1))
+    host.feed(peered, requests(first=2, count=1))
+    host.feed(peered, requests(first=3, count=REQUESTS_MAX - 1))
     assert host.node.serving.reads_clients
-    host.feed(peered, requests(REQUESTS_MAX + 2, 1))
+    host.feed(peered, requests(first=REQUESTS_MAX + 2, count=1))
     assert not host.node.serving.reads_clients
     # A client does not count as idle while the server is not reading from it.
     network.run(60 * SECOND)
@@ -121,13 +135,13 @@ def test_nothing_is_read_while_a_whole_entry_waits() -> None:
 
 
 @pytest.mark.parametrize("count", [OUTSTANDING_MAX, REQUESTS_MAX - 1])
-def test_a_connection_with_much_under_way_waits_and_others_are_read(count: int) -> None:
-    network, host = alone()
+def test_only_the_connection_with_many_outstanding_requests_is_paused(count: int) -> None:
+    network, host = idle_durable_server()
     busy, _ = host.welcome(client=1)
     quiet, _ = host.welcome(client=2)
     network.settle()
     host.syncs = False
-    host.feed(busy, requests(1, count))
+    host.feed(busy, requests(first=1, count=count))
     assert host.node.serving.part_bytes(busy.number) == 0
     assert host.node.serving.part_bytes(quiet.number) > 0
     assert host.node.serving.reads_clients
@@ -145,21 +159,21 @@ def test_a_connection_with_much_under_way_waits_and_others_are_read(count: int) 
 
 
 def test_a_busy_client_leaves_room_in_the_log_for_others() -> None:
-    network, host = alone()
+    network, host = idle_durable_server()
     busy, _ = host.welcome(client=1)
     quiet, _ = host.welcome(client=2)
     network.settle()
     host.syncs = False
-    host.feed(busy, requests(1, 2_000))
-    host.feed(quiet, requests(9_000, 1))
-    assert requests(9_000, 1) in unsynced(host)[-1].payload
+    host.feed(busy, requests(first=1, count=2_000))
+    host.feed(quiet, requests(first=9_000, count=1))
+    assert requests(first=9_000, count=1) in unsynced(host)[-1].payload
 
 
 def test_large_turns_are_cut_into_entries() -> None:
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
-    host.feed(peered, requests(1, 10_000))
+    host.feed(peered, requests(first=1, count=10_000))
     network.settle()
     frames = peered.take()
     assert [fields["request_id"] for _, fields in frames] == list(range(1, 10_001))
@@ -170,19 +184,19 @@ def test_large_turns_are_cut_into_entries() -> None:
     assert host.node.serving.queue.outstanding(link) == 0
 
 
-def test_pings_are_answered_at_once() -> None:
-    network, host = alone()
+def test_a_ping_is_answered_without_waiting_for_the_disk() -> None:
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
     host.syncs = False
-    host.feed(peered, requests(1, 1) + encode(SPEC, "client", "ping", {"echo": 4}))
+    host.feed(peered, requests(first=1, count=1) + encode(SPEC, "client", "ping", {"echo": 4}))
     assert peered.take() == [("ping", {"echo": 4})]
     host.sync()
     granted(peered.take())
 
 
 def test_keep_alive_pings_keep_a_connection_open_without_a_turn() -> None:
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     for _ in range(10):
         network.run(4 * SECOND)
@@ -192,34 +206,35 @@ def test_keep_alive_pings_keep_a_connection_open_without_a_turn() -> None:
 
 
 def test_part_of_a_request_is_never_mistaken_for_a_keep_alive_ping() -> None:
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
-    host.feed(peered, requests(1, 1)[:3])
+    host.feed(peered, requests(first=1, count=1)[:3])
     assert not host.node.serving.keep_alive(peered.number, network.now)
 
 
-def test_a_full_disk_alone_refuses_requests_until_there_is_room() -> None:
-    network, host = alone()
+def test_a_durable_server_refuses_requests_while_its_disk_is_full() -> None:
+    """A refusal says that nothing was done, so requests that are in the log must not get one."""
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
     host.syncs = False
     for number in (1, 2, 3):
-        host.feed(peered, requests(number, 1))
+        host.feed(peered, requests(first=number, count=1))
     host.node.disk_full(True, network.now)
-    host.feed(peered, requests(4, 1))
+    host.feed(peered, requests(first=4, count=1))
     # The third request had not been added to the log yet, so it had no effect.
-    assert codes(peered) == [(3, 10), (4, 10)]
+    assert codes(peered) == [(3, c.ERROR_NOT_SERVING), (4, c.ERROR_NOT_SERVING)]
     host.sync()
     assert [fields["request_id"] for _, fields in peered.take()] == [1, 2]
     newcomer, welcome = host.welcome(client=2)
-    assert welcome["role"] == 0
+    assert welcome["role"] == c.ROLE_STANDALONE
     host.node.serving.eof(newcomer.number)
     host.turn()
     assert newcomer.close == "linger"
     host.node.disk_full(False, network.now)
     host.syncs = True
-    host.feed(peered, requests(5, 1))
+    host.feed(peered, requests(first=5, count=1))
     network.settle()
     granted(peered.take())
 
@@ -228,7 +243,8 @@ def codes(peered: Peered) -> list[tuple[int, int]]:
     return [(fields["request_id"], fields["code"]) for _, fields in peered.take()]
 
 
-def test_a_leader_with_a_full_disk_gives_up_the_lead() -> None:
+def test_a_leader_with_a_full_disk_steps_down_and_takes_no_entries() -> None:
+    """It would otherwise block a cluster whose other nodes can serve."""
     network = founded()
     old = network.leader()
     peered, _ = old.welcome(client=1)
@@ -240,7 +256,7 @@ def test_a_leader_with_a_full_disk_gives_up_the_lead() -> None:
     assert new is not old
     assert [name for name, _ in peered.take()] == ["leader"]
     again, _ = new.welcome(client=1, connection=2)
-    new.feed(again, requests(1, 1))
+    new.feed(again, requests(first=1, count=1))
     network.settle()
     granted(again.take())
     network.run(SECOND)
@@ -250,33 +266,33 @@ def test_a_leader_with_a_full_disk_gives_up_the_lead() -> None:
     network.crash(third)
     network.run(2 * SECOND)
     assert new.node.raft.role == "leader"
-    new.feed(again, requests(2, 1))
+    new.feed(again, requests(first=2, count=1))
     network.run(200 * MS)
     assert again.take() == []
     old.node.disk_full(False, network.now)
     network.run(SECOND)
     granted(again.take())
-    network.agree()
+    network.assert_replicas_agree()
 
 
-def test_a_drain_waits_for_what_is_on_its_way_to_the_disk() -> None:
+def test_a_drain_first_answers_the_requests_in_the_log() -> None:
     """REQ-LEAD-DRAIN: a node that is shutting down answers requests already in its log.
 
     It sends those replies before it asks clients to disconnect.
     """
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     waiting, _ = host.welcome(client=2)
     network.settle()
     host.syncs = False
-    host.feed(peered, requests(1, 1))
+    host.feed(peered, requests(first=1, count=1))
     fields = {"request_id": 1, "wait_ms": FOREVER, "lease_ms": 9, "key": b"k1"}
     host.request(waiting, "acquire", **fields)
     host.node.serving.drain(network.now)
     host.turn()
     assert peered.take() == []
     assert peered.close == "no"
-    host.feed(peered, requests(2, 1))
+    host.feed(peered, requests(first=2, count=1))
     host.syncs = True
     host.turn()
     network.settle()
@@ -284,16 +300,16 @@ def test_a_drain_waits_for_what_is_on_its_way_to_the_disk() -> None:
     assert [name for name, _ in waiting.take()] == ["leader"]
     assert peered.close == waiting.close == "linger"
     late = host.open()
-    assert [fields["code"] for _, fields in late.take()] == [10]
+    assert [fields["code"] for _, fields in late.take()] == [c.ERROR_NOT_SERVING]
 
 
-def test_what_was_read_before_the_end_of_a_connection_is_answered() -> None:
-    network, host = alone()
+def test_requests_before_an_eof_or_a_bad_frame_are_answered() -> None:
+    network, host = idle_durable_server()
     for client, ends in ((1, True), (2, False)):
         peered, _ = host.welcome(client=client)
         network.settle()
         host.syncs = False
-        host.feed(peered, requests(client, 1))
+        host.feed(peered, requests(first=client, count=1))
         if ends:
             host.node.serving.eof(peered.number)
             host.turn()
@@ -310,12 +326,13 @@ def test_what_was_read_before_the_end_of_a_connection_is_answered() -> None:
 
 
 def test_a_long_log_is_applied_in_bounded_turns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A restarted node that replayed its whole log at once wouldn't answer its peers meanwhile."""
     monkeypatch.setattr(node, "APPLIED_WORK_MAX", 1_000)
-    network, host = alone()
+    network, host = idle_durable_server()
     peered, _ = host.welcome(client=1)
     network.settle()
     for first in range(1, 8_000, 500):
-        host.feed(peered, requests(first, 500))
+        host.feed(peered, requests(first=first, count=500))
         network.settle()
     tickets, checksum = host.node.table.counts().tickets, host.node.replica.checksum
     host.begin()
@@ -332,3 +349,16 @@ def test_a_long_log_is_applied_in_bounded_turns(monkeypatch: pytest.MonkeyPatch)
     assert turns >= tickets // 3_000 > 1
     network.settle()
     assert host.node.table.counts().tickets == tickets
+
+
+def test_a_request_is_logged_only_when_it_is_complete(node_kind: Program) -> None:
+    host = durable_host(node_kind)
+    client = host.connect(client=1)
+    host.settle()
+    last_index, frame = host.node.raft.log.last_index, acquire_frame(b"key")
+    host.feed(client, frame[:-1])
+    host.settle()
+    assert host.node.raft.log.last_index == last_index
+    host.feed(client, frame[-1:])
+    host.settle()
+    granted(client.take())

@@ -8,17 +8,10 @@ import pytest
 from ticketing_server.cluster.log_usage import FULL, SNAPSHOT_LATE
 from ticketing_server.cluster.values import SnapshotPolicy
 
-from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
-from tests.cluster.test_snapshots import work
+from tests.cluster.node_network import MS, SECOND, Host, Network, durable_server, founded, granted
+from tests.cluster.workloads import acquire_keys
 
 POLICY = SnapshotPolicy(trailing=3, copy_cost=-1)
-
-
-def alone(policy: SnapshotPolicy = POLICY) -> tuple[Network, Host]:
-    network = Network(1, policy=policy)
-    network.connect()
-    network.settle()
-    return network, network.hosts[0]
 
 
 def stall_replays(monkeypatch: pytest.MonkeyPatch, *hosts: Host) -> list[tuple[Host, int]]:
@@ -62,11 +55,11 @@ class Holder:
 def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
     stalled: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    network = alone()[0] if stalled == "alone" else founded(policy=POLICY)
+    network = durable_server(POLICY)[0] if stalled == "alone" else founded(policy=POLICY)
     leader = network.leader()
     hosts = leader.followers() if stalled == "followers" else [leader]
     begun, term = stall_replays(monkeypatch, *hosts), leader.node.raft.term
-    flooder, quiet = Holder(network, leader, 1), Holder(network, leader, 2)
+    flooder, quiet = Holder(network, leader, client=1), Holder(network, leader, client=2)
     for host in hosts:
         host.node.log_usage.position += POLICY.log_bytes * 15 // 16
     for _ in range(5):
@@ -88,7 +81,7 @@ def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
 def test_a_table_that_is_quick_to_copy_does_not_wait_for_the_replay(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network, host = alone(replace(POLICY, copy_cost=1, log_bytes=1 << 20))
+    network, host = durable_server(replace(POLICY, copy_cost=1, log_bytes=1 << 20))
     begun = stall_replays(monkeypatch, host)
     holders = [Holder(network, host, client) for client in (1, 2, 3)]
     while host.disk.snapshot is None:
@@ -102,12 +95,13 @@ def test_a_table_that_is_quick_to_copy_does_not_wait_for_the_replay(
 def test_at_its_limit_the_log_stops_until_a_snapshot_is_stored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network, host = alone(replace(POLICY, log_bytes=1 << 20))
-    holder, attempts = Holder(network, host, 1), []
+    """Otherwise, the log of a node whose snapshots fail would fill the disk."""
+    network, host = durable_server(replace(POLICY, log_bytes=1 << 20))
+    holder, attempts = Holder(network, host, client=1), []
 
     def fail(snapshot, file, base_index):
         attempts.append(network.now)
-        host.interpreter.snapshot_written(host.node, snapshot, False, network.now)
+        host.interpreter.snapshot_written(host.node, snapshot, is_stored=False, now_ns=network.now)
 
     with monkeypatch.context() as patch:
         patch.setattr(host, "store_snapshot", fail)
@@ -120,17 +114,18 @@ def test_at_its_limit_the_log_stops_until_a_snapshot_is_stored(
     network.run(2 * SECOND)
     assert not host.node.raft.is_full
     assert len(host.disk.entries) < 10
-    assert work(network, host, 1, 50)
+    assert acquire_keys(network, host, clients=1, first_client=50)
 
 
 def test_no_replay_begins_before_the_last_snapshot_is_stored(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network, host = alone(replace(POLICY, entries=10, files=0))
+    """Storing a snapshot deletes the log that the replay would read."""
+    network, host = durable_server(replace(POLICY, entries=10, files=0))
     stores = []
     with monkeypatch.context() as patch:
         patch.setattr(host, "store_snapshot", lambda *arguments: stores.append(arguments))
-        work(network, host, 20)
+        acquire_keys(network, host, clients=20)
     (arguments,) = stores
     host.store_snapshot(*arguments)
     host.turn()
@@ -140,19 +135,41 @@ def test_no_replay_begins_before_the_last_snapshot_is_stored(
 def test_after_a_failed_replay_the_next_snapshot_is_made_from_memory(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network, host = alone(replace(POLICY, entries=10))
+    """The stored log may be damaged, so another replay could fail in the same way."""
+    network, host = durable_server(replace(POLICY, entries=10))
     begun = stall_replays(monkeypatch, host)
-    work(network, host, 5)
+    acquire_keys(network, host, clients=5)
     assert host.node.snapshot_failed(begun[0][1], network.now)
-    work(network, host, 5, 10)
+    acquire_keys(network, host, clients=5, first_client=10)
     assert host.node.raft.log.base_index == host.disk.snapshot.index
 
 
-def test_the_reserve_covers_waiting_sets() -> None:
-    network, host = alone()
+def test_the_disk_space_reserved_for_a_snapshot_covers_waiting_sets() -> None:
+    network, host = durable_server(POLICY)
     peered, _ = host.welcome(client=1)
     fields = {"wait_ms": 60_000, "lease_ms": 60_000, "keys": [b"%0128d" % n for n in range(16)]}
     for number in range(1, 30):
         host.request(peered, "acquire_set", request_id=number, **fields)
         network.settle()
     assert 50_000 < len(b"".join(host.node.replica.table.pieces())) <= host.node.reserved_bytes
+
+
+def test_a_requested_replay_also_waits_until_the_last_snapshot_is_stored(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Storing a snapshot deletes the log that the replay would read."""
+    network, host = durable_server(replace(POLICY, entries=10, files=0))
+    monkeypatch.setattr(host, "store_snapshot", lambda *arguments: None)
+    acquire_keys(network, host, clients=20)
+    host.node.request_snapshot()
+    host.turn()
+    assert not host.node.is_making_snapshot
+
+
+def test_no_disk_space_is_reserved_if_a_snapshot_would_free_nothing() -> None:
+    network, host = durable_server(replace(POLICY, trailing=0))
+    assert host.node.reserved_bytes is not None
+    host.node.request_snapshot()
+    host.turn()
+    network.settle()
+    assert host.node.reserved_bytes is None

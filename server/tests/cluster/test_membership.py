@@ -9,28 +9,48 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
 from ticketing_server.peers.messages import Found, PeerHello
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import TABLE_VERSION, Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import founding_entry
-from ticketing_server.raft.messages import HardState, Snapshot
+from ticketing_server.raft.messages import ADD, REMOVE, HardState, Snapshot
 from ticketing_server.raft.state import Restored
+from ticketing_sim.program import Program
+from ticketing_sim.python_node import PYTHON
 
-from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted, numbers
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted, random_numbers
+from tests.cluster.peer_messages import (
+    NODE,
+    OTHER_CLUSTER_ID,
+    THIRD,
+    LeaderLog,
+    hello,
+)
+from tests.cluster.scripted_host import ScriptedHost, elect_leader
 from tests.dispatcher.dispatcher_driver import SECRET, Named
-
-OTHER = b"another cluster."
-
-
-def hello(slot: int, **changes: object) -> PeerHello:
-    said = PeerHello(100 + slot, slot, b"", True, b"host:1", (1, TABLE_VERSION))
-    return said._replace(**changes)  # type: ignore[arg-type]
 
 
 def empty_node(slot: int = 0, cluster_id: bytes = b"") -> ClusterNode:
-    settings = NodeSettings(slot, 3, 100 + slot, cluster_id, False, (b"a", b"b", b"c"), 5000)
-    node = ClusterNode(settings, Restored(), None, numbers(1), lambda: 1, {4: Session}, 0)
-    node.serving.configure(Limits(), (Named("test", b"x"),), 0)
+    settings = NodeSettings(
+        slot=slot,
+        slots=3,
+        node_id=100 + slot,
+        cluster_id=cluster_id,
+        is_durable_alone=False,
+        addresses=(b"a", b"b", b"c"),
+        failover_grace_ms=5000,
+    )
+    node = ClusterNode(
+        settings,
+        Restored(),
+        snapshot=None,
+        entropy=random_numbers(1),
+        wall_ms=lambda: 1,
+        sessions={4: Session},
+        now_ns=0,
+    )
+    node.serving.configure(Limits(), (Named("test", b"x"),), now_ns=0)
     return node
 
 
@@ -39,11 +59,12 @@ def is_founded(node: ClusterNode) -> bool:
     return not node.is_empty
 
 
-def test_slot_0_founds_when_all_others_are_there_and_empty() -> None:
+def test_slot_0_founds_the_cluster_once_all_others_are_connected_and_empty() -> None:
+    """A node that is missing may hold the tickets of an existing cluster."""
     node = empty_node()
-    node.peer_up(hello(1), 0)
+    node.peer_up(hello(slot=1), now_ns=0)
     assert not is_founded(node)
-    node.peer_up(hello(2), 0)
+    node.peer_up(hello(slot=2), now_ns=0)
     assert is_founded(node)
     assert node.raft.configuration.members == ((0, 100), (1, 101), (2, 102))
 
@@ -51,59 +72,64 @@ def test_slot_0_founds_when_all_others_are_there_and_empty() -> None:
 @pytest.mark.parametrize(
     "second",
     [
-        hello(2, is_empty=False),
-        hello(2, cluster_id=OTHER),
-        hello(1, node_id=7),
-        hello(0, node_id=7),
-        hello(3),
+        hello(slot=2, is_empty=False),
+        hello(slot=2, cluster_id=OTHER_CLUSTER_ID),
+        hello(slot=1, node_id=7),
+        hello(slot=0, node_id=7),
+        hello(slot=3),
     ],
 )
-def test_nothing_is_founded_with_others(second: PeerHello) -> None:
+def test_no_cluster_is_founded_with_a_peer_that_has_data_or_a_wrong_slot(second: PeerHello) -> None:
+    """A new cluster knows no tickets, so it would grant the keys of an existing one again."""
     node = empty_node()
-    node.peer_up(hello(1), 0)
-    node.peer_up(second, 0)
+    node.peer_up(hello(slot=1), now_ns=0)
+    node.peer_up(second, now_ns=0)
     assert not is_founded(node)
 
 
-def test_no_other_slot_founds() -> None:
-    node = empty_node(1)
-    node.peer_up(hello(0), 0)
-    node.peer_up(hello(2), 0)
+def test_only_slot_0_founds_a_cluster() -> None:
+    """Otherwise, two nodes could each found one."""
+    node = empty_node(slot=1)
+    node.peer_up(hello(slot=0), now_ns=0)
+    node.peer_up(hello(slot=2), now_ns=0)
     assert not is_founded(node)
 
 
-def test_who_has_met_a_cluster_never_founds_one() -> None:
+def test_a_node_that_has_met_a_cluster_never_founds_one() -> None:
+    """The first cluster may still be serving, and both would grant the same keys."""
     node = empty_node()
-    node.peer_up(hello(1, cluster_id=OTHER, is_empty=False), 0)
-    node.peer_down(101, 0)
-    node.peer_up(hello(1), 0)
-    node.peer_up(hello(2), 0)
+    node.peer_up(hello(slot=1, cluster_id=OTHER_CLUSTER_ID, is_empty=False), now_ns=0)
+    node.peer_down(node_id=101, now_ns=0)
+    node.peer_up(hello(slot=1), now_ns=0)
+    node.peer_up(hello(slot=2), now_ns=0)
     assert not is_founded(node)
-    restarted = empty_node(cluster_id=OTHER)
-    restarted.peer_up(hello(1), 0)
-    restarted.peer_up(hello(2), 0)
+    restarted = empty_node(cluster_id=OTHER_CLUSTER_ID)
+    restarted.peer_up(hello(slot=1), now_ns=0)
+    restarted.peer_up(hello(slot=2), now_ns=0)
     assert not is_founded(restarted)
 
 
 @pytest.mark.parametrize(
     ("cluster_id", "members", "is_taken"),
     [
-        (OTHER, ((0, 100), (1, 101), (2, 102)), True),
-        (OTHER, ((0, 100), (1, 999), (2, 102)), False),
+        (OTHER_CLUSTER_ID, ((0, 100), (1, 101), (2, 102)), True),
+        (OTHER_CLUSTER_ID, ((0, 100), (1, 999), (2, 102)), False),
         (b"a third cluster.", ((0, 100), (1, 101), (2, 102)), False),
     ],
 )
-def test_a_founding_is_taken_where_it_names_this_node_in_a_cluster_it_may_join(
+def test_a_founding_entry_is_accepted_only_if_it_names_this_node_and_its_cluster(
     cluster_id: bytes, members: tuple[tuple[int, int], ...], is_taken: bool
 ) -> None:
-    node = empty_node(1, cluster_id=OTHER)
-    entry = founding_entry(Configuration(cluster_id, members, 3))
-    node.found(Found(100, 101, entry), 0)
+    """A node with a new disk must not take the vote of the member that had its slot."""
+    node = empty_node(slot=1, cluster_id=OTHER_CLUSTER_ID)
+    entry = founding_entry(Configuration(cluster_id, members=members, slots=3))
+    node.found(Found(sender=100, to=101, entry=entry), now_ns=0)
     assert is_founded(node) == is_taken
 
 
-def test_a_founding_that_was_lost_is_told_again() -> None:
-    network = Network(3)
+def test_a_lost_founding_entry_is_sent_again() -> None:
+    """Empty nodes have no vote, so the cluster would otherwise never elect a leader."""
+    network = Network(size=3)
     network.connect()
     network.hosts[0].sync()
     assert [type(message) for message in network.messages].count(Found) == 2
@@ -116,37 +142,37 @@ def test_a_founding_that_was_lost_is_told_again() -> None:
 def founder() -> ClusterNode:
     """Return a node that has bootstrapped a cluster and synced its state to disk."""
     node = empty_node()
-    node.peer_up(hello(1), 0)
-    node.peer_up(hello(2), 0)
-    save = node.end_turn(0).save
+    node.peer_up(hello(slot=1), now_ns=0)
+    node.peer_up(hello(slot=2), now_ns=0)
+    save = node.end_turn(now_ns=0).save
     assert save is not None
-    node.synced(save.number, 0)
+    node.synced(save.number, now_ns=0)
     return node
 
 
-def told(node: ClusterNode, now_ns: int) -> list[int]:
+def founding_recipients(node: ClusterNode, now_ns: int) -> list[int]:
     return [message.to for message in node.end_turn(now_ns).now if isinstance(message, Found)]
 
 
-def test_members_without_a_log_are_told_of_the_founding_until_they_have_one() -> None:
+def test_the_founding_entry_is_resent_only_to_members_without_a_log() -> None:
     node = founder()
-    assert told(node, 0) == [101, 102]
-    assert told(node, 0) == []
-    node.peer_up(hello(1, cluster_id=node.cluster_id, is_empty=False), 0)
-    assert told(node, 2 * SECOND) == [102]
+    assert founding_recipients(node, now_ns=0) == [101, 102]
+    assert founding_recipients(node, now_ns=0) == []
+    node.peer_up(hello(slot=1, cluster_id=node.cluster_id, is_empty=False), now_ns=0)
+    assert founding_recipients(node, 2 * SECOND) == [102]
 
 
-def test_a_member_that_met_the_cluster_and_stopped_before_it_had_a_log_is_told_again() -> None:
+def test_the_founding_entry_is_resent_to_a_member_that_stored_only_the_cluster_id() -> None:
     node = founder()
-    assert told(node, 0) == [101, 102]
-    node.peer_down(101, 0)
-    node.peer_up(hello(1, cluster_id=node.cluster_id), 0)
-    assert told(node, 0) == [101]
+    assert founding_recipients(node, now_ns=0) == [101, 102]
+    node.peer_down(node_id=101, now_ns=0)
+    node.peer_up(hello(slot=1, cluster_id=node.cluster_id), now_ns=0)
+    assert founding_recipients(node, now_ns=0) == [101]
 
 
-def test_nobody_hears_of_a_founding_that_is_not_on_disk() -> None:
+def test_a_founder_reveals_the_cluster_id_only_after_the_sync() -> None:
     """If peers learned the id of a cluster that slot 0 then forgot, they would never join."""
-    network = Network(3)
+    network = Network(size=3)
     network.hosts[0].syncs = False
     network.connect()
     network.settle()
@@ -162,7 +188,8 @@ def test_nobody_hears_of_a_founding_that_is_not_on_disk() -> None:
 
 
 def test_founding_completes_if_slot_0_is_lost_after_only_one_member_has_the_entry() -> None:
-    network = Network(3)
+    """That member passes the entry on, because it can't be elected by an empty node."""
+    network = Network(size=3)
     first, second, third = network.hosts
     second.syncs = False
     network.connect()
@@ -178,7 +205,7 @@ def test_founding_completes_if_slot_0_is_lost_after_only_one_member_has_the_entr
     assert network.leader() in (second, third)
 
 
-def serve(network: Network, client: int) -> int:
+def acquire_key(network: Network, client: int) -> int:
     """Acquire a key with a new client and return the token."""
     leader = network.leader()
     peered, _ = leader.welcome(client=client)
@@ -188,40 +215,40 @@ def serve(network: Network, client: int) -> int:
     return granted(peered.take())
 
 
-def lose(network: Network, host: Host) -> None:
+def crash_and_wait(network: Network, host: Host) -> None:
     network.crash(host)
     network.run(2 * SECOND)
 
 
-def test_an_empty_node_takes_the_place_of_who_is_gone() -> None:
+def test_an_empty_node_replaces_a_lost_member_and_counts_towards_the_majority() -> None:
     network = founded()
-    serve(network, 1)
+    acquire_key(network, client=1)
     old = network.leader().followers()[0]
-    lose(network, old)
+    crash_and_wait(network, old)
     new = network.replace(old.slot, 777)
     network.run(12 * SECOND)
-    network.agree()
+    network.assert_replicas_agree()
     leader = network.leader()
     status = leader.node.cluster_status()
     assert status.members[new.slot].node_id == 777
     assert new.node.raft.is_voter
     assert new.node.cluster_id == leader.node.cluster_id
-    serve(network, 2)
+    acquire_key(network, client=2)
     # With both original followers down, the leader needs the new node to form a quorum.
     (other,) = (host for host in leader.followers() if host is not new)
     network.crash(other)
     network.run(SECOND)
-    serve(network, 3)
+    acquire_key(network, client=3)
 
 
 def test_a_member_that_comes_back_in_time_keeps_its_place() -> None:
     network = founded()
     old = network.leader().followers()[0]
-    lose(network, old)
+    crash_and_wait(network, old)
     network.run(5 * SECOND)
     network.start(old)
     network.run(12 * SECOND)
-    network.agree()
+    network.assert_replicas_agree()
     assert old.node.raft.is_voter
     assert old.stop == ""
 
@@ -229,10 +256,10 @@ def test_a_member_that_comes_back_in_time_keeps_its_place() -> None:
 def test_a_removed_node_that_returns_stops() -> None:
     network = founded()
     old = network.leader().followers()[0]
-    lose(network, old)
+    crash_and_wait(network, old)
     network.replace(old.slot, 777)
     network.run(12 * SECOND)
-    network.agree()
+    network.assert_replicas_agree()
     network.hosts.append(old)
     network.by_id[old.node_id] = old
     old.begin()
@@ -250,12 +277,12 @@ def test_a_removed_node_that_gets_a_snapshot_stops_too() -> None:
     """
     network = founded(policy=SnapshotPolicy(entries=8, trailing=1))
     old = network.leader().followers()[0]
-    lose(network, old)
+    crash_and_wait(network, old)
     network.replace(old.slot, 777)
     network.run(12 * SECOND)
     for client in range(1, 8):
-        serve(network, client)
-    network.agree()
+        acquire_key(network, client)
+    network.assert_replicas_agree()
     network.hosts.append(old)
     network.by_id[old.node_id] = old
     old.begin()
@@ -265,10 +292,11 @@ def test_a_removed_node_that_gets_a_snapshot_stops_too() -> None:
     assert "removed" in old.stop
 
 
-def test_a_learner_goes_on_under_the_next_leader() -> None:
+def test_a_learner_is_promoted_by_the_next_leader() -> None:
+    """Learners aren't in the log, so each new leader must find them among its connections."""
     network = founded()
     old = network.leader().followers()[0]
-    lose(network, old)
+    crash_and_wait(network, old)
     new = network.replace(old.slot, 777)
     network.run(SECOND)
     leader = network.leader()
@@ -282,22 +310,26 @@ def test_a_learner_goes_on_under_the_next_leader() -> None:
     assert kinds.count("learner") == 1
     network.run(15 * SECOND)
     assert new.node.raft.is_voter
-    network.agree()
+    network.assert_replicas_agree()
 
 
-def test_an_undone_membership_does_not_stop_a_learner() -> None:
-    node = empty_node(2)
-    raft = node.raft
-    raft.found(founding_entry(Configuration(OTHER, ((0, 100), (1, 101), (2, 50)), 3)), 0)
-    raft.commit = 1
-    before = raft.history.now
-    raft.history.push(2, before.without(2, 50).with_member(2, 102))
-    assert not node.members.is_removed()
-    raft.history.truncate(2)
-    assert not node.members.is_removed()
+def test_a_learner_whose_promotion_is_truncated_does_not_count_as_removed(
+    node_kind: Program,
+) -> None:
+    """Only a committed change is final. A healthy new node would otherwise stop."""
+    log, host = LeaderLog(vacant_slots=(0,)), ScriptedHost(node_kind)
+    promotion = log.change_member(ADD, slot=0, node=NODE)
+    host.receive(log.append(commit=promotion - 1))
+    assert host.node.raft.is_voter
+    next_log = LeaderLog(vacant_slots=(0,))
+    noop = next_log.begin_term(3)
+    host.receive(next_log.append(after=noop - 1, commit=noop))
+    assert not host.node.raft.is_voter
+    assert not host.stop_reason
 
 
-def test_limits_of_the_term_are_those_of_its_leader() -> None:
+def test_new_limits_do_not_apply_during_a_term() -> None:
+    """REQ-LEAD-AGREE: limits that bypassed the log would let the replicas differ."""
     network = founded(limits=replace(Limits(), max_lease_ms=5000))
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
@@ -309,21 +341,24 @@ def test_limits_of_the_term_are_those_of_its_leader() -> None:
     network.settle()
     granted(peered.take())
     network.run(200 * MS)
-    network.agree()
+    network.assert_replicas_agree()
 
 
 def test_empty_nodes_join_one_that_was_restored() -> None:
     """A node restored from a backup forms a single-node cluster that others can join."""
-    source = Network(1)
+    source = Network(size=1)
     source.connect()
     source.run(6 * SECOND)
-    token = serve_alone(source)
+    token = acquire_key(source, client=1)
     replica = source.hosts[0].node.replica
-    network = Network(3)
+    network = Network(size=3)
     restored = network.hosts[1]
     members = ((restored.slot, restored.node_id),)
     meta = Snapshot(
-        replica.index, replica.term, replica.stamp, Configuration(OTHER, members, network.size)
+        replica.index,
+        replica.term,
+        replica.stamp,
+        Configuration(OTHER_CLUSTER_ID, members, network.size),
     )
     restored.disk.snapshot = meta
     restored.disk.file = snapshot_file.encode(meta, replica.dump())
@@ -333,12 +368,12 @@ def test_empty_nodes_join_one_that_was_restored() -> None:
     network.run(SECOND)
     assert network.leader() is restored
     _, welcome = restored.welcome(client=1)
-    assert welcome["role"] == 1
+    assert welcome["role"] == c.ROLE_LEADER
     network.heal()
     network.run(SECOND)
     network.connect()
     network.run(SECOND)
-    network.agree()
+    network.assert_replicas_agree()
     assert all(host.node.raft.is_voter for host in network.hosts)
     (ticket,), _ = network.hosts[0].node.serving.overview(5)
     assert ticket.token == token
@@ -347,30 +382,92 @@ def test_empty_nodes_join_one_that_was_restored() -> None:
     assert network.leader() is not restored
 
 
-def serve_alone(network: Network) -> int:
-    (host,) = network.hosts
-    peered, _ = host.welcome(client=1)
-    host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=600_000, key=b"k")
-    network.settle()
-    return granted(peered.take())
-
-
 def test_the_first_cluster_that_a_node_meets_is_stored_once() -> None:
+    """The stored id keeps the node from founding a second cluster after a restart."""
     node = empty_node()
-    node.peer_up(hello(1), 0)
-    assert node.end_turn(0).met_cluster == b""
-    node.peer_up(hello(2, cluster_id=OTHER, is_empty=False), 0)
-    assert node.end_turn(0).met_cluster == OTHER
-    node.peer_up(hello(1, cluster_id=OTHER, is_empty=False), 0)
-    assert node.end_turn(0).met_cluster == b""
+    node.peer_up(hello(slot=1), now_ns=0)
+    assert node.end_turn(now_ns=0).met_cluster == b""
+    node.peer_up(hello(slot=2, cluster_id=OTHER_CLUSTER_ID, is_empty=False), now_ns=0)
+    assert node.end_turn(now_ns=0).met_cluster == OTHER_CLUSTER_ID
+    node.peer_up(hello(slot=1, cluster_id=OTHER_CLUSTER_ID, is_empty=False), now_ns=0)
+    assert node.end_turn(now_ns=0).met_cluster == b""
 
 
-def test_a_node_leaves_the_peers_that_cannot_read_its_log() -> None:
-    """REQ-UPGRADE-NEVERBACK"""
-    node = empty_node(1)
-    node.peer_up(hello(0), 0)
-    node.peer_up(hello(2, versions=(1, 1)), 0)
-    assert not node.end_turn(0).disconnect
-    members = Configuration(OTHER, ((0, 100), (1, 101), (2, 7)), 3)
-    node.found(Found(100, 101, founding_entry(members, TABLE_VERSION)), 0)
-    assert [peer for peer, _ in node.end_turn(0).disconnect] == [102]
+def test_a_node_disconnects_the_peers_that_cannot_read_its_log() -> None:
+    """REQ-UPGRADE-NEVERBACK: an old peer would acknowledge entries that it can't apply."""
+    node = empty_node(slot=1)
+    node.peer_up(hello(slot=0), now_ns=0)
+    node.peer_up(hello(slot=2, versions=(1, 1)), now_ns=0)
+    assert not node.end_turn(now_ns=0).disconnect
+    members = Configuration(OTHER_CLUSTER_ID, members=((0, 100), (1, 101), (2, 7)), slots=3)
+    node.found(Found(sender=100, to=101, entry=founding_entry(members, TABLE_VERSION)), now_ns=0)
+    assert [peer for peer, _ in node.end_turn(now_ns=0).disconnect] == [102]
+
+
+@pytest.mark.parametrize(
+    "peers",
+    [
+        pytest.param([hello(slot=2, is_empty=False)], id="has voted"),
+        pytest.param([hello(slot=2), hello(slot=2, node_id=7)], id="two in one slot"),
+    ],
+)
+def test_no_cluster_is_founded_unless_each_slot_has_one_empty_node(
+    node_kind: Program, peers: list[PeerHello]
+) -> None:
+    """The founder can't tell which of two nodes the operator means, or what a used one holds."""
+    host = ScriptedHost(node_kind)
+    for peer in (hello(slot=1), *peers):
+        host.node.peer_up(peer, host.now)
+    host.settle()
+    assert host.node.hello().is_empty
+
+
+def test_a_voter_stops_only_when_its_removal_is_committed(node_kind: Program) -> None:
+    """The next leader may undo the removal, and the cluster then needs this node's vote."""
+    log, host = LeaderLog(), ScriptedHost(node_kind)
+    host.receive(log.append(commit=2))
+    removal = log.change_member(REMOVE, slot=0, node=NODE)
+    host.receive(log.append(after=2, commit=2))
+    assert not host.node.raft.is_voter
+    assert not host.stop_reason
+    host.receive(log.append(after=removal, commit=removal))
+    assert "removed" in host.stop_reason
+
+
+def test_a_node_that_restarts_with_its_removal_in_the_log_stops(node_kind: Program) -> None:
+    """This process has never been a voter, so it could mistake itself for a learner."""
+    log = LeaderLog()
+    removal = log.change_member(REMOVE, slot=0, node=NODE)
+    host = ScriptedHost(node_kind, log=log.entries)
+    assert not host.stop_reason
+    host.receive(log.append(after=removal, commit=removal))
+    assert "removed" in host.stop_reason
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "may_join"),
+    [(b"", True), (OTHER_CLUSTER_ID, False)],
+    ids=["no cluster", "another"],
+)
+def test_a_node_of_another_cluster_does_not_become_a_learner(
+    node_kind: Program, cluster_id: bytes, may_join: bool
+) -> None:
+    """Raft compares only indexes and terms, so it could take that node's log for its own."""
+    leader = ScriptedHost(node_kind, log=LeaderLog(vacant_slots=(1, 2)).entries)
+    leader.node.peer_up(hello(slot=2, cluster_id=cluster_id), leader.now)
+    leader.now += 100 * MS
+    leader.settle()
+    assert any(message.to == THIRD for message in leader.take_sent()) == may_join
+
+
+def test_leadership_is_not_transferred_to_a_vacant_slot(node_kind: Program) -> None:
+    """The leader must not choose another node than the one that the operator has named."""
+    log = LeaderLog(vacant_slots=(2,))
+    leader = elect_leader([ScriptedHost(node_kind, slot=slot, log=log.entries) for slot in (0, 1)])
+    assert not leader.node.transfer(slot=2, now_ns=leader.now)
+    assert leader.node.transfer(slot=None, now_ns=leader.now)
+
+
+def test_the_status_shows_vacant_slots() -> None:
+    status = ScriptedHost(PYTHON, log=LeaderLog(vacant_slots=(1, 2)).entries).node.cluster_status()
+    assert [member.kind for member in status.members] == ["voter", "vacant", "vacant"]

@@ -6,14 +6,7 @@ import pytest
 from ticketing_server.cluster.redirects import CLIENTS_MAX, Redirects
 
 from tests.cluster.node_network import MS, SECOND, Host, founded
-
-
-def visit(host: Host, times: int, gap_ns: int, first_hello: int = 1) -> None:
-    """Let one client connect again and again, and leave after each welcome."""
-    for number in range(first_hello, first_hello + times):
-        peered, _ = host.welcome(7, number)
-        host.node.serving.close(peered.number)
-        host.network.run(gap_ns)
+from tests.cluster.workloads import connect_and_leave
 
 
 def returning(host: Host) -> int:
@@ -24,9 +17,9 @@ def returning(host: Host) -> int:
 def test_a_follower_warns_once_a_minute_while_a_client_comes_back(gap_s: int) -> None:
     network = founded()
     follower = network.leader().followers()[0]
-    visit(follower, 60 // gap_s, gap_s * SECOND)
+    connect_and_leave(follower, 60 // gap_s, gap_s * SECOND)
     assert (follower.events.count("client_returns"), returning(follower)) == (1, 1)
-    visit(follower, 30 // gap_s, gap_s * SECOND, first_hello=100)
+    connect_and_leave(follower, 30 // gap_s, gap_s * SECOND, first_hello=100)
     assert follower.events.count("client_returns") == 2
     network.run(9 * SECOND)
     assert returning(follower) == 0
@@ -36,11 +29,11 @@ def test_the_warning_names_the_leader_the_causes_and_the_way_out() -> None:
     network = founded()
     leader = network.leader()
     follower = leader.followers()[0]
-    visit(follower, 2, 5 * SECOND)
+    connect_and_leave(follower, times=2, gap_ns=5 * SECOND)
     take = follower.node.serving.take_events
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(follower.node.serving, "take_events", list)
-        follower.welcome(7, 3)
+        follower.welcome(client=7, connection=3)
         seen = [event.fields for event in take() if event.name == "client_returns"]
     (fields,) = seen
     assert (fields["leader"], fields["client_id"]) == (network.addresses[leader.slot], 7)
@@ -55,7 +48,7 @@ def test_the_warning_names_the_leader_the_causes_and_the_way_out() -> None:
 )
 def test_ordinary_visits_cause_no_warning(times: int, gap_ms: int) -> None:
     follower = founded().leader().followers()[0]
-    visit(follower, times, gap_ms * MS)
+    connect_and_leave(follower, times, gap_ms * MS)
     assert "client_returns" not in follower.events
     assert returning(follower) == 0
 
@@ -64,14 +57,14 @@ def test_visits_under_an_earlier_leader_do_not_count() -> None:
     network = founded()
     old = network.leader()
     for host in old.followers():
-        host.welcome(7, 1)
+        host.welcome(client=7, connection=1)
     network.run(5 * SECOND)
     for host in old.followers():
-        host.welcome(7, 2)
+        host.welcome(client=7, connection=2)
     network.crash(old)
     network.run(5 * SECOND)
     (follower,) = (host for host in network.leader().followers() if host is not old)
-    visit(follower, 3, SECOND, first_hello=3)
+    connect_and_leave(follower, times=3, gap_ns=SECOND, first_hello=3)
     assert "client_returns" not in follower.events
 
 
@@ -82,21 +75,21 @@ def test_only_new_clients_and_the_leaders_welcomes_are_counted() -> None:
     for host in (leader, follower):
         host.node.serving.close(host.open().number)
         host.greet(9, secret=b"wrong")
-        visit(host, 3, MS)
+        connect_and_leave(host, times=3, gap_ns=MS)
     counts = [host.node.serving.redirects for host in (leader, follower)]
     assert [(each.new_clients, each.leader_welcomes) for each in counts] == [(0, 3), (1, 0)]
 
     network.isolate(follower)
     network.run(5 * SECOND)
-    follower.welcome(8)
+    follower.welcome(client=8)
     assert follower.node.serving.redirects.new_clients == 1
 
 
-def test_a_crowd_is_noticed_in_bounded_memory() -> None:
+def test_many_returning_clients_are_tracked_in_bounded_memory() -> None:
     redirects = Redirects()
     for second in range(11):
         for client in range(3 * CLIENTS_MAX):
             redirects.add(b"%d" % client, second + 1, second * SECOND)
     assert (len(redirects._visits), redirects.returning(10 * SECOND)) == (CLIENTS_MAX, 1024)
-    redirects.add(b"later", 1, 20 * SECOND)
+    redirects.add(b"later", hello_number=1, now_ns=20 * SECOND)
     assert len(redirects._visits) == 1

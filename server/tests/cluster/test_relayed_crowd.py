@@ -37,11 +37,11 @@ def run_crowd(hosts: int, silent_ns: int) -> tuple[int, set[int]]:
             heapq.heappush(due, (now_ns + SECOND, client, since_ns, 1, -1))
             continue
         for slot, follower in enumerate(followers):
-            if lifetime_ns := follower.relaying.begin(host, 0, LIMIT, now_ns):
+            if lifetime_ns := follower.relaying.begin(host, clients=0, limit=LIMIT, now_ns=now_ns):
                 lifetimes_ns.add(lifetime_ns)
                 heapq.heappush(due, (now_ns + lifetime_ns, client, now_ns + lifetime_ns, 0, slot))
                 break
-            follower.add(b"%d" % client, 2, now_ns, host)
+            follower.add(b"%d" % client, hello_number=2, now_ns=now_ns, host=host)
         else:
             back_off_ns = int(min(25 * MS << rounds, SECOND) * jitter.uniform(0.5, 1.5))
             heapq.heappush(due, (now_ns + back_off_ns + SECOND, client, since_ns, rounds + 1, -1))

@@ -7,9 +7,20 @@ from copy import deepcopy
 import pytest
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.raft.core import Raft
-from ticketing_server.raft.messages import AppendReply, Heartbeat, Message, VoteRequest
+from ticketing_server.raft.messages import (
+    COPIED_TERM,
+    AppendReply,
+    Heartbeat,
+    Message,
+    Reverted,
+    VoteRequest,
+)
+from ticketing_server.storage import stop_files
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
+from tests.cluster.peer_messages import NODE, THIRD, LeaderLog
+from tests.cluster.scripted_host import ScriptedHost
 
 
 def grant(network: Network, count: int, client: int = 1) -> None:
@@ -26,7 +37,7 @@ def revert(network: Network, *, entries_while_down: int = 0) -> Host:
     """Stop a follower, and give it a disk that lacks entries which it has acknowledged."""
     host = network.leader().followers()[0]
     copy = deepcopy(host.disk)
-    grant(network, 3)
+    grant(network, count=3)
     network.crash(host)
     host.disk = copy
     grant(network, entries_while_down, client=2)
@@ -42,7 +53,10 @@ def answers(host: Host, message: Message) -> bool:
 
 
 @pytest.mark.parametrize("entries_while_down", [0, 60])
-def test_it_stops_votes_no_more_and_can_be_replaced(entries_while_down: int) -> None:
+def test_a_reverted_follower_stops_votes_no_more_and_can_be_replaced(
+    entries_while_down: int,
+) -> None:
+    """Raft assumes stable storage. This node could elect a leader that lacks committed entries."""
     network = founded(policy=SnapshotPolicy(entries=25, trailing=4))
     leader = network.leader()
     host = revert(network, entries_while_down=entries_while_down)
@@ -52,17 +66,27 @@ def test_it_stops_votes_no_more_and_can_be_replaced(entries_while_down: int) -> 
     assert host.is_retired
     term = leader.node.raft.term + 1
     assert not answers(
-        host, VoteRequest(leader.node_id, host.node_id, term, False, 999, term, True)
+        host,
+        VoteRequest(
+            sender=leader.node_id,
+            to=host.node_id,
+            term=term,
+            pre=False,
+            last_index=999,
+            last_term=term,
+            transfer=True,
+        ),
     )
 
     network.crash(host)
     new = network.replace(host.slot, 999)
     network.run(11 * SECOND)
     network.crash(next(other for other in leader.followers() if other is not new))
-    grant(network, 1, client=3)
+    grant(network, count=1, client=3)
 
 
 def test_a_copy_from_an_earlier_term_is_recognised_even_if_its_log_is_longer() -> None:
+    """The copy has other entries in the place of those that the node has acknowledged."""
     network = founded()
     old = network.leader()
     peered, _ = old.welcome()
@@ -96,7 +120,13 @@ def test_the_leader_recognises_a_follower_that_does_not_notice(
 
     def unaware(raft: Raft, message: Message, now_ns: int) -> None:
         if raft is host.node.raft and isinstance(message, Heartbeat):
-            message = Heartbeat(message.sender, message.to, message.term, 0, message.round)
+            message = Heartbeat(
+                sender=message.sender,
+                to=message.to,
+                term=message.term,
+                commit=0,
+                round=message.round,
+            )
         if understands or type(message).__name__ != "Reverted":
             step(raft, message, now_ns)
 
@@ -111,7 +141,8 @@ def test_the_leader_recognises_a_follower_that_does_not_notice(
     assert leader.node.raft.role != "leader"
 
 
-def test_a_rejection_that_was_overtaken_proves_nothing() -> None:
+def test_a_delayed_rejection_does_not_mark_a_follower_as_reverted() -> None:
+    """The rejection is older than the acknowledgement, so it would retire a healthy node."""
     network = founded()
     leader = network.leader()
     host = leader.followers()[0]
@@ -120,8 +151,24 @@ def test_a_rejection_that_was_overtaken_proves_nothing() -> None:
     leader.welcome()
     network.settle()
     index = raft.peers[host.node_id].match
-    late = AppendReply(host.node_id, leader.node_id, raft.term, False, index, 1, 1, round_)
+    late = AppendReply(
+        sender=host.node_id,
+        to=leader.node_id,
+        term=raft.term,
+        accepted=False,
+        index=index,
+        hint_index=1,
+        hint_term=1,
+        round=round_,
+    )
     leader.node.step(late, network.now)
     network.run(SECOND)
     assert raft.peers[host.node_id].match >= index
     assert not host.stop
+
+
+def test_a_node_that_has_run_twice_stops_as_copied(node_kind: Program) -> None:
+    """FORMATS.md, "Copied nodes": two processes with one id could vote twice in a term."""
+    host = ScriptedHost(node_kind, log=LeaderLog().entries)
+    host.receive(Reverted(sender=THIRD, to=NODE, term=COPIED_TERM))
+    assert host.stop_file == stop_files.COPIED

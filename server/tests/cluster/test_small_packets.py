@@ -6,18 +6,21 @@ from dataclasses import replace
 from itertools import count, pairwise
 
 import pytest
-from ticketing_server.raft.messages import Append, HeartbeatReply, InstallSnapshot
+from ticketing_server.raft.messages import Append, Heartbeat, HeartbeatReply, InstallSnapshot
+from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
 from tests.cluster.node_network import MS, SECOND, Host, Network, founded
-from tests.cluster.test_slow_disks import Disks
+from tests.cluster.peer_messages import LEADER, NODE, LeaderLog
+from tests.cluster.scripted_host import ScriptedHost
+from tests.cluster.slow_disks import SlowDisks
 from tests.dispatcher.dispatcher_driver import SPEC
 
 STEP_NS = 100 * MS
 NUMBERS = count(1)
 
 
-def narrow(network: Network, slots: set[int]) -> None:
+def drop_large_messages(network: Network, slots: set[int]) -> None:
     """Drop the large messages of the nodes in `slots`, which the caller may change later."""
     deliver = network._deliver
 
@@ -31,7 +34,7 @@ def narrow(network: Network, slots: set[int]) -> None:
     network._deliver = deliver_if_small
 
 
-def ask_for_much(host: Host):
+def request_many_keys(host: Host):
     peered, _ = host.welcome(next(NUMBERS))
     requests = [
         {"request_id": n, "wait_ms": 0, "lease_ms": 60_000, "key": b"%0100d" % next(NUMBERS)}
@@ -48,7 +51,7 @@ def follow_leaders(network: Network, for_ns: int) -> tuple[list[int], int | None
         for host in network.hosts:
             raft = host.node.raft
             if host.slot not in network.down and raft.has_leader_lease and raft.term > term:
-                term, peered = raft.term, ask_for_much(host)
+                term, peered = raft.term, request_many_keys(host)
                 found.append(network.now - began)
         network.run(STEP_NS)
         if peered and [name for name, _ in peered.take()].count("granted") == 30:
@@ -58,30 +61,31 @@ def follow_leaders(network: Network, for_ns: int) -> tuple[list[int], int | None
 
 @pytest.mark.parametrize("size", [3, 5])
 def test_a_leader_whose_entries_do_not_arrive_gives_way(size: int) -> None:
+    """Its heartbeats still arrive, so plain Raft would keep a leader that commits nothing."""
     network = founded(size)
     old = network.leader()
-    narrow(network, {old.slot})
+    drop_large_messages(network, {old.slot})
     _, granted_ns = follow_leaders(network, 3 * SECOND)
     assert granted_ns is not None
     assert network.leader() is not old
-    network.agree()
+    network.assert_replicas_agree()
 
 
-def test_five_nodes_get_past_two_such_leaders() -> None:
-    network = founded(5)
+def test_five_nodes_get_past_two_leaders_whose_entries_do_not_arrive() -> None:
+    network = founded(size=5)
     slots = {network.leader().slot}
-    narrow(network, slots)
-    ask_for_much(network.leader())
+    drop_large_messages(network, slots)
+    request_many_keys(network.leader())
     network.run(3 * SECOND)
     assert network.leader().slot not in slots
     slots.add(network.leader().slot)
     assert follow_leaders(network, 3 * SECOND)[1] is not None
 
 
-def test_it_is_passed_over_in_later_elections_and_transfers() -> None:
-    network = founded(5)
+def test_a_leader_that_gave_way_is_passed_over_in_later_elections_and_transfers() -> None:
+    network = founded(size=5)
     old = network.leader()
-    narrow(network, {old.slot})
+    drop_large_messages(network, {old.slot})
     follow_leaders(network, 3 * SECOND)
     for _ in range(6):
         leader = network.leader()
@@ -102,7 +106,7 @@ def test_it_is_passed_over_in_later_elections_and_transfers() -> None:
 def test_leadership_changes_once_a_minute_if_every_link_is_broken(size: int) -> None:
     network = founded(size)
     slots = set(range(size))
-    narrow(network, slots)
+    drop_large_messages(network, slots)
     found, granted_ns = follow_leaders(network, 260 * SECOND)
     assert granted_ns is None
     # As many leaders as may fail in a cluster of this size are replaced at once.
@@ -113,11 +117,11 @@ def test_leadership_changes_once_a_minute_if_every_link_is_broken(size: int) -> 
     assert follow_leaders(network, SECOND)[1] is not None
 
 
-def test_it_returns_after_a_growing_time_if_no_other_node_can_lead() -> None:
+def test_a_leader_that_gave_way_returns_with_back_off_if_no_other_node_can_lead() -> None:
     network = founded()
     old = network.leader()
     network.crash(old.followers()[0])
-    narrow(network, {old.slot})
+    drop_large_messages(network, {old.slot})
     found, _ = follow_leaders(network, 160 * SECOND)
     first, second, third = (later - earlier for earlier, later in pairwise(found))
     assert 4 * SECOND < first < 8 * SECOND
@@ -131,31 +135,41 @@ def test_one_follower_that_receives_nothing_does_not_depose_the_leader() -> None
     network._deliver = lambda m: (
         None if isinstance(m, Append) and m.to == deaf.node_id else deliver(m)
     )
-    ask_for_much(leader)
+    request_many_keys(leader)
     network.run(10 * SECOND)
     assert network.leader() is leader
     assert leader.node.raft.cut_off == [deaf.node_id]
 
 
-def test_followers_whose_disks_hang_have_still_received_the_entries() -> None:
+def test_followers_with_hung_disks_do_not_count_as_cut_off() -> None:
     network = founded()
     leader = network.leader()
     term = leader.node.raft.term
-    disks = Disks(network, *(0 if host is leader else 12_000 for host in network.hosts))
+    disks = SlowDisks(network, *(0 if host is leader else 12_000 for host in network.hosts))
     for _ in range(100):
-        ask_for_much(leader)
+        request_many_keys(leader)
         disks.run(STEP_NS)
     assert (network.leader(), leader.node.raft.term) == (leader, term)
     assert leader.node.raft.cut_off == []
 
 
-def test_released_followers_do_not_say_what_they_received_and_are_not_suspected() -> None:
+def test_followers_of_older_releases_that_report_no_progress_do_not_depose_the_leader() -> None:
     network = founded()
     leader, deliver = network.leader(), network._deliver
     network._deliver = lambda m: deliver(
         replace(m, received=None) if isinstance(m, HeartbeatReply) else m
     )
-    disks = Disks(network, *(0 if host is leader else 6_000 for host in network.hosts))
+    disks = SlowDisks(network, *(0 if host is leader else 6_000 for host in network.hosts))
     peered, _ = leader.welcome()
-    assert disks.grants(leader, peered, 1, 13 * SECOND)
+    assert disks.grants(leader, peered, request_id=1, within_ns=13 * SECOND)
     assert network.leader() is leader
+
+
+def test_a_follower_reports_that_a_long_message_is_still_arriving(node_kind: Program) -> None:
+    """Otherwise, the leader would take a slow link for a broken one, and step down."""
+    host = ScriptedHost(node_kind, log=LeaderLog().entries)
+    heartbeat = Heartbeat(sender=LEADER, to=NODE, term=2, commit=0, round=1)
+    host.receive(heartbeat)
+    host.node.receiving(LEADER)
+    host.receive(replace(heartbeat, round=2))
+    assert [reply.is_receiving for reply in host.take_sent()] == [False, True]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from zlib import crc32
 
 import pytest
 from ticketing_server.cluster import snapshot_file
@@ -12,42 +13,33 @@ from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol.session import Session
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import Snapshot
+from ticketing_sim.program import Program
 
-from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted, numbers
+from tests.cluster.node_network import (
+    MS,
+    SECOND,
+    Host,
+    durable_server,
+    founded,
+    random_numbers,
+)
+from tests.cluster.peer_messages import LEADER, LeaderLog
+from tests.cluster.scripted_host import ScriptedHost
+from tests.cluster.workloads import acquire_keys
 
 POLICY = SnapshotPolicy(entries=10, bytes=1 << 20, files=0, trailing=3)
-BESIDE = replace(POLICY, copy_cost=-1)
+IN_SUBPROCESS = replace(POLICY, copy_cost=-1)
 """A policy under which a helper process builds every snapshot."""
 
 
-def work(network: Network, host: Host, rounds: int, first_client: int = 1) -> int:
-    """Connect `rounds` clients that each acquire a key, and return the last token.
-
-    Every second client then releases its key.
-    """
-    token = 0
-    for round_number in range(rounds):
-        client = first_client + round_number
-        peered, _ = host.welcome(client=client)
-        key = b"key %d" % client
-        host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=300_000, key=key)
-        network.settle()
-        token = granted(peered.take())
-        if round_number % 2:
-            host.request(peered, "release", request_id=2, token=token, key=key)
-            network.settle()
-    return token
-
-
-@pytest.mark.parametrize("policy", [POLICY, BESIDE])
-def test_is_made_when_enough_was_applied_and_compacts_the_log(policy: SnapshotPolicy) -> None:
-    network = Network(1, policy=policy)
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 3)
+@pytest.mark.parametrize("policy", [POLICY, IN_SUBPROCESS])
+def test_a_snapshot_is_made_after_enough_entries_and_compacts_the_log(
+    policy: SnapshotPolicy,
+) -> None:
+    network, host = durable_server(policy)
+    acquire_keys(network, host, clients=3)
     assert host.disk.snapshot is None
-    work(network, host, 10, 100)
+    acquire_keys(network, host, clients=10, first_client=100)
     assert host.disk.snapshot is not None
     raft = host.node.raft
     assert raft.snapshot == host.disk.snapshot
@@ -55,12 +47,9 @@ def test_is_made_when_enough_was_applied_and_compacts_the_log(policy: SnapshotPo
     assert host.node.cluster_status().snapshot_index == raft.snapshot.index
 
 
-def test_what_stays_of_the_log_is_bounded_in_bytes() -> None:
-    network = Network(1, policy=replace(POLICY, trailing=1000, trailing_bytes=400))
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 20)
+def test_the_log_kept_behind_a_snapshot_is_bounded_in_bytes() -> None:
+    network, host = durable_server(replace(POLICY, trailing=1000, trailing_bytes=400))
+    acquire_keys(network, host, clients=20)
     raft = host.node.raft
     assert raft.snapshot is not None
     kept = raft.log.slice(raft.log.base_index + 1, raft.snapshot.index)
@@ -68,15 +57,12 @@ def test_what_stays_of_the_log_is_bounded_in_bytes() -> None:
     host.begin()
     host.turn()
     network.settle()
-    work(network, host, 1, 50)
+    acquire_keys(network, host, clients=1, first_client=50)
 
 
-def test_a_full_disk_has_one_made_that_keeps_nothing_behind_it() -> None:
-    network = Network(1, policy=replace(POLICY, entries=1000))
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 10)
+def test_a_full_disk_causes_a_snapshot_that_frees_the_whole_log() -> None:
+    network, host = durable_server(replace(POLICY, entries=1000))
+    acquire_keys(network, host, clients=10)
     assert host.disk.snapshot is None
     applied = host.node.replica.index
     host.node.disk_full(True, network.now)
@@ -86,16 +72,16 @@ def test_a_full_disk_has_one_made_that_keeps_nothing_behind_it() -> None:
     assert raft.snapshot is not None
     assert (raft.snapshot.index, raft.log.base_index) == (applied, applied)
     host.node.disk_full(False, network.now)
-    work(network, host, 1, 50)
+    acquire_keys(network, host, clients=1, first_client=50)
 
 
-@pytest.mark.parametrize("policy", [POLICY, BESIDE])
-def test_a_restart_goes_on_from_it(policy: SnapshotPolicy) -> None:
-    network = Network(1, policy=policy)
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    last = work(network, host, 15)
+@pytest.mark.parametrize("policy", [POLICY, IN_SUBPROCESS])
+def test_a_restart_from_a_snapshot_keeps_the_tickets_tokens_and_checksum(
+    policy: SnapshotPolicy,
+) -> None:
+    """REQ-DURABLE-KEEPS: the entries that granted these tickets are no longer in the log."""
+    network, host = durable_server(policy)
+    last = acquire_keys(network, host, clients=15)
     cluster_id, tickets = host.node.cluster_id, host.node.table.counts().tickets
     assert host.disk.snapshot is not None
     host.begin()
@@ -103,7 +89,7 @@ def test_a_restart_goes_on_from_it(policy: SnapshotPolicy) -> None:
     network.settle()
     assert host.node.cluster_id == cluster_id
     assert host.node.table.counts().tickets == tickets
-    assert work(network, host, 1, 50) > last
+    assert acquire_keys(network, host, clients=1, first_client=50) > last
     # Take another snapshot to verify that the node's running checksum is still correct after the
     # restart.
     host.node.request_snapshot()
@@ -113,31 +99,33 @@ def test_a_restart_goes_on_from_it(policy: SnapshotPolicy) -> None:
     assert host.disk.snapshot.index == host.node.replica.index
 
 
-def test_one_who_lags_behind_the_log_gets_it() -> None:
+def test_a_follower_behind_the_compacted_log_gets_the_snapshot() -> None:
+    """Raft, section 7: the leader has discarded the entries that this follower needs."""
     network = founded(policy=POLICY)
     leader = network.leader()
     lagging = leader.followers()[0]
     network.crash(lagging)
-    work(network, leader, 20)
+    acquire_keys(network, leader, clients=20)
     assert leader.node.raft.log.base_index > lagging.node.raft.log.last_index
     network.start(lagging)
     network.run(SECOND)
     assert lagging.disk.snapshot is not None
     assert lagging.disk.file is not None
-    network.agree()
+    network.assert_replicas_agree()
     # The node can also restart from that snapshot.
     network.crash(lagging)
     network.start(lagging)
     network.run(SECOND)
-    network.agree()
+    network.assert_replicas_agree()
 
 
-def test_a_file_that_is_damaged_or_another_one_never_arrived() -> None:
+def test_a_damaged_snapshot_is_refused_and_sent_again() -> None:
+    """Installing it would replace the follower's log with a file that it can't start from."""
     network = founded(policy=POLICY)
     leader = network.leader()
     lagging = leader.followers()[0]
     network.isolate(lagging)
-    work(network, leader, 20)
+    acquire_keys(network, leader, clients=20)
     file = leader.disk.file
     assert file is not None
     leader.disk.file = file[:-9] + b"damage..."
@@ -148,15 +136,12 @@ def test_a_file_that_is_damaged_or_another_one_never_arrived() -> None:
     leader.disk.file = file
     network.heal()
     network.run(2 * SECOND)
-    network.agree()
+    network.assert_replicas_agree()
 
 
 def test_a_bounded_log_is_compacted_however_large_the_last_snapshot_was() -> None:
-    network = Network(1, policy=replace(BESIDE, files=1_000_000).within(1_000))
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 60)
+    network, host = durable_server(replace(IN_SUBPROCESS, files=1_000_000).within(1_000))
+    acquire_keys(network, host, clients=60)
     log = host.node.raft.log
     assert sum(entry.size for entry in log.slice(log.base_index + 1, log.last_index)) <= 2_250
 
@@ -164,14 +149,11 @@ def test_a_bounded_log_is_compacted_however_large_the_last_snapshot_was() -> Non
 def test_a_node_copies_its_table_if_the_log_outgrows_the_subprocess(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network = Network(1, policy=replace(BESIDE, entries=1_000).within(1_000))
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
+    network, host = durable_server(replace(IN_SUBPROCESS, entries=1_000).within(1_000))
     begun: list[int] = []
     with monkeypatch.context() as patch:
         patch.setattr(Host, "make_snapshot", lambda _, index: begun.append(index))
-        work(network, host, 60)
+        acquire_keys(network, host, clients=60)
     log = host.node.raft.log
     assert sum(entry.size for entry in log.slice(log.base_index + 1, log.last_index)) <= 2_500
     (index,) = begun
@@ -185,12 +167,10 @@ def test_a_node_copies_its_table_if_the_log_outgrows_the_subprocess(
     assert host.node.table.counts().tickets == 30
 
 
-def test_a_replay_that_comes_to_something_else_stops_the_node() -> None:
-    network = Network(1, policy=BESIDE)
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 3)
+def test_a_replay_with_another_checksum_stops_the_node() -> None:
+    """The table in memory and the stored log disagree, so one of them has the wrong holders."""
+    network, host = durable_server(IN_SUBPROCESS)
+    acquire_keys(network, host, clients=3)
     host.node.replica.checksum = bytes(16)
     host.node.request_snapshot()
     host.turn()
@@ -199,11 +179,8 @@ def test_a_replay_that_comes_to_something_else_stops_the_node() -> None:
 
 
 def test_a_snapshot_that_failed_is_tried_again() -> None:
-    network = Network(1, policy=BESIDE)
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 2)
+    network, host = durable_server(IN_SUBPROCESS)
+    acquire_keys(network, host, clients=2)
     host.node.request_snapshot()
     host.turn()
     ((_, index),) = network.making
@@ -211,51 +188,47 @@ def test_a_snapshot_that_failed_is_tried_again() -> None:
     host.node.snapshot_failed(index, network.now)
     host.turn()
     assert network.making == []
-    work(network, host, 12, 20)
+    acquire_keys(network, host, clients=12, first_client=20)
     assert host.disk.snapshot is not None
 
 
-def test_a_node_copies_itself_what_a_process_would_make() -> None:
+def test_a_copied_snapshot_equals_a_replayed_one() -> None:
     files = []
-    for policy in (POLICY, BESIDE):
-        network = Network(1, policy=policy)
-        (host,) = network.hosts
-        network.connect()
-        network.settle()
-        work(network, host, 3)
+    for policy in (POLICY, IN_SUBPROCESS):
+        network, host = durable_server(policy)
+        acquire_keys(network, host, clients=3)
         host.node.request_snapshot()
         host.turn()
-        assert bool(network.making) == (policy is BESIDE)
+        assert bool(network.making) == (policy is IN_SUBPROCESS)
         network.settle()
         files.append(host.disk.file)
     assert files[0] is not None
     assert files[0] == files[1]
 
 
-def test_a_copy_is_of_the_entry_at_which_it_was_begun() -> None:
-    network = Network(1, policy=POLICY)
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 3)
+def test_a_copied_snapshot_excludes_entries_applied_during_the_copy() -> None:
+    """A restart would otherwise apply those entries twice."""
+    network, host = durable_server(POLICY)
+    acquire_keys(network, host, clients=3)
     replica = host.node.replica
     index, image = replica.index, replica.dump()
     host.node.request_snapshot()
     host.turn()
     assert host.node._snapshots.is_copying
-    work(network, host, 2, 20)
+    acquire_keys(network, host, clients=2, first_client=20)
     assert host.disk.file is not None
     meta, copied = snapshot_file.decode(host.disk.file)
     assert (meta.index, copied) == (index, image)
     assert replica.index > index
 
 
-def test_nodes_take_turns() -> None:
+def test_nodes_take_their_snapshots_at_different_entries() -> None:
+    """Otherwise, all nodes would be slow at the same time."""
     network = founded(policy=replace(POLICY, entries=30))
     leader = network.leader()
     first: dict[int, int] = {}
     for client in range(1, 40):
-        work(network, leader, 1, client)
+        acquire_keys(network, leader, clients=1, first_client=client)
         network.run(100 * MS)
         for host in network.hosts:
             if host.disk.snapshot is not None:
@@ -263,27 +236,24 @@ def test_nodes_take_turns() -> None:
     assert first[2] + 5 < first[1] < first[0] - 5
 
 
-def test_what_is_large_is_made_less_often() -> None:
+def test_the_next_snapshot_waits_until_the_log_is_a_multiple_of_the_last_ones_size() -> None:
     made = []
     for files in (0, 1_000):
-        network = Network(1, policy=replace(POLICY, files=files))
-        (host,) = network.hosts
-        network.connect()
-        network.settle()
-        work(network, host, 15)
+        network, host = durable_server(replace(POLICY, files=files))
+        acquire_keys(network, host, clients=15)
         first = host.disk.snapshot
         assert first is not None
-        work(network, host, 10, 50)
+        acquire_keys(network, host, clients=10, first_client=50)
         made.append(host.disk.snapshot == first)
     assert made == [False, True]
 
 
-def test_one_that_comes_while_the_disk_is_full_comes_again_when_there_is_room() -> None:
+def test_a_snapshot_refused_on_a_full_disk_is_sent_again_when_there_is_space() -> None:
     network = founded(policy=POLICY)
     leader = network.leader()
     lagging = leader.followers()[0]
     network.isolate(lagging)
-    work(network, leader, 20)
+    acquire_keys(network, leader, clients=20)
     lagging.node.disk_full(True, network.now)
     lagging.turn()
     network.heal()
@@ -296,16 +266,17 @@ def test_one_that_comes_while_the_disk_is_full_comes_again_when_there_is_room() 
     assert network.broken == [(leader, lagging)]
     network.heal()
     network.run(SECOND)
-    network.agree()
+    network.assert_replicas_agree()
 
 
 @pytest.mark.parametrize("policy", [SnapshotPolicy(), SnapshotPolicy(copy_cost=-1)])
-def test_it_waits_until_its_entry_is_on_disk(policy: SnapshotPolicy) -> None:
+def test_a_snapshot_waits_until_its_last_entry_is_synced(policy: SnapshotPolicy) -> None:
+    """A follower can apply entries before it has synced them, but the stored log lacks them."""
     network = founded(policy=policy)
     leader = network.leader()
     follower = leader.followers()[0]
     follower.syncs = False
-    work(network, leader, 2)
+    acquire_keys(network, leader, clients=2)
     network.run(200 * MS)
     node = follower.node
     assert node.raft.stable_index < node.replica.index
@@ -320,8 +291,14 @@ def test_it_waits_until_its_entry_is_on_disk(policy: SnapshotPolicy) -> None:
     assert follower.disk.snapshot is not None
 
 
-def test_files() -> None:
-    meta = Snapshot(0, 0, 0, Configuration(b"c" * 16, ((0, 5), (2, 7)), 3))
+def test_a_snapshot_file_round_trips_and_any_damaged_byte_or_truncation_is_refused() -> None:
+    """FORMATS.md, "The snapshot": unnoticed damage could change who holds a key."""
+    meta = Snapshot(
+        index=0,
+        term=0,
+        stamp=0,
+        configuration=Configuration(b"c" * 16, members=((0, 5), (2, 7)), slots=3),
+    )
     replica = Replica()
     data = snapshot_file.encode(meta, replica.dump())
     assert snapshot_file.decode(data) == (meta, replica.dump())
@@ -334,24 +311,79 @@ def test_files() -> None:
             snapshot_file.read(data[:at])
     with pytest.raises(ValueError, match="but its table"):
         snapshot_file.read(
-            snapshot_file.encode(Snapshot(3, 1, 0, meta.configuration), replica.dump())
+            snapshot_file.encode(
+                Snapshot(index=3, term=1, stamp=0, configuration=meta.configuration), replica.dump()
+            )
         )
     with pytest.raises(ValueError, match="cluster"):
-        snapshot_file.encode(Snapshot(0, 0, 0, Configuration()), b"")
+        snapshot_file.encode(Snapshot(index=0, term=0, stamp=0, configuration=Configuration()), b"")
 
 
-def test_a_start_with_another_snapshot_is_refused() -> None:
-    network = Network(1, policy=POLICY)
-    (host,) = network.hosts
-    network.connect()
-    network.settle()
-    work(network, host, 15)
+def test_a_node_does_not_start_with_a_missing_or_mismatched_snapshot() -> None:
+    """It would apply its log to the wrong table."""
+    network, host = durable_server(POLICY)
+    acquire_keys(network, host, clients=15)
     restored = host.disk.restored()
     settings = host.node.settings
     with pytest.raises(ValueError, match="there is no snapshot"):
-        ClusterNode(settings, restored, None, numbers(1), lambda: 1, {4: Session}, 0)
+        ClusterNode(
+            settings,
+            restored,
+            snapshot=None,
+            entropy=random_numbers(1),
+            wall_ms=lambda: 1,
+            sessions={4: Session},
+            now_ns=0,
+        )
     meta, image = snapshot_file.decode(host.disk.file or b"")
     moved = replace(meta, configuration=meta.configuration._replace(slots=3))
     other = snapshot_file.encode(moved, image)
     with pytest.raises(ValueError, match="ends at entry"):
-        ClusterNode(settings, restored, other, numbers(1), lambda: 1, {4: Session}, 0)
+        ClusterNode(
+            settings,
+            restored,
+            snapshot=other,
+            entropy=random_numbers(1),
+            wall_ms=lambda: 1,
+            sessions={4: Session},
+            now_ns=0,
+        )
+
+
+def test_a_damaged_snapshot_file_is_replaced_from_memory_once(node_kind: Program) -> None:
+    """The node could neither restart from that file, nor send it to a follower."""
+    log, host = LeaderLog(), ScriptedHost(node_kind)
+    host.node.snapshot_damaged(index=1, problem="there is no snapshot yet")
+    host.receive(*log.snapshot(index=2))
+    host.node.snapshot_damaged(index=1, problem="this is an older snapshot")
+    assert "snapshot_damaged" not in host.take_events()
+    grant = log.grant(b"key")
+    host.receive(log.append(after=2, commit=grant))
+    for _ in range(2):
+        host.node.snapshot_damaged(index=2, problem="a bit has flipped")
+    host.settle()
+    assert host.take_events().count("snapshot_damaged") == 1
+    assert host.store.read_snapshot(grant) == log.snapshot(grant)[1]
+    assert host.replays == []
+
+
+@pytest.mark.parametrize("is_cut", [True, False], ids=["cut in the header", "an extra byte"])
+def test_a_snapshot_of_the_wrong_length_is_refused_despite_a_valid_crc(
+    node_kind: Program, is_cut: bool
+) -> None:
+    host = ScriptedHost(node_kind)
+    offer, file = LeaderLog().snapshot(index=2)
+    body = file[:20] if is_cut else file[:-4] + b"x"
+    host.receive(offer, body + crc32(body).to_bytes(4))
+    assert host.disconnected == [LEADER]
+    assert host.store.snapshot is None
+
+
+def test_a_valid_snapshot_is_refused_if_the_leader_announced_another(node_kind: Program) -> None:
+    """The log would continue after entry 3, on a table that lacks that entry's grant."""
+    log, host = LeaderLog(), ScriptedHost(node_kind)
+    offer, _ = log.snapshot(index=log.grant(b"key"))
+    _, older_file = log.snapshot(index=2)
+    host.receive(offer, older_file)
+    assert host.disconnected == [LEADER]
+    assert host.store.snapshot is None

@@ -9,49 +9,22 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import NOOP
 
 from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
+from tests.cluster.rolling_upgrade import all_but_one_upgraded, make_leader, restart
 from tests.dispatcher.dispatcher_driver import SECRET, Named
 
-ALL = (0, 1, 2)
 
-
-def restart(network: Network, host: Host, *, is_old: bool = False) -> None:
-    """Restart a node with the new release or the old one, and give the cluster no time."""
-    if host.slot not in network.down:
-        network.crash(host)
-    network.old = network.old | {host.slot} if is_old else network.old - {host.slot}
-    network.start(host)
-
-
-def all_but_one_upgraded() -> tuple[Network, Host]:
-    """Return a cluster with an upgraded leader, and its only old node."""
-    network = founded(old=ALL)
-    for host in network.hosts[:2]:
-        restart(network, host)
-        network.run(3 * SECOND)
-    lead_with(network, network.hosts[0])
-    return network, network.hosts[2]
-
-
-def lead_with(network: Network, host: Host) -> None:
-    if (leader := network.leader()) is not host:
-        assert leader.node.transfer(host.slot, network.now)
-        leader.turn()
-        network.run(SECOND)
-    assert network.leader() is host
-
-
-def logged(host: Host) -> list[int]:
+def logged_versions(host: Host) -> list[int]:
     """Return the table version of each term in a node's log."""
     noops = [entry for _, entry in sorted(host.disk.entries.items()) if entry.kind == NOOP]
     return [entries.decode_noop(entry.payload, entry.term).table_version for entry in noops]
 
 
 def versions(network: Network) -> list[int]:
-    network.agree()
+    network.assert_replicas_agree()
     return [host.node.table.version for host in network.hosts]
 
 
-def snapshot(network: Network, host: Host) -> None:
+def take_snapshot(network: Network, host: Host) -> None:
     host.node.request_snapshot()
     host.turn()
     network.run(100 * MS)
@@ -59,18 +32,18 @@ def snapshot(network: Network, host: Host) -> None:
 
 
 def test_an_old_node_that_is_down_during_an_election_keeps_the_version() -> None:
-    """REQ-UPGRADE-ALL"""
+    """REQ-UPGRADE-ALL: the node would otherwise return to a log that it can't read."""
     network, old = all_but_one_upgraded()
     network.crash(old)
-    lead_with(network, network.hosts[1])
+    make_leader(network, network.hosts[1])
     network.run(30 * SECOND)
-    assert set(logged(network.leader())) == {1}
+    assert set(logged_versions(network.leader())) == {1}
     restart(network, old, is_old=True)
     assert versions(network) == [1, 1, 1]
 
 
 def test_the_last_upgrade_raises_the_version_with_one_transfer() -> None:
-    """REQ-UPGRADE-RISES"""
+    """REQ-UPGRADE-RISES: only a new term can raise the version, so the leader causes one."""
     network, old = all_but_one_upgraded()
     leader = network.leader()
     term = leader.node.raft.term
@@ -111,7 +84,7 @@ def test_a_leader_that_dies_before_it_transfers_delays_the_rise_until_it_is_back
     restart(network, old)
     network.crash(leader)
     network.run(30 * SECOND)
-    assert set(logged(network.leader())) == {1}
+    assert set(logged_versions(network.leader())) == {1}
     restart(network, leader)
     network.run(30 * SECOND)
     assert versions(network) == [2, 2, 2]
@@ -126,17 +99,18 @@ def test_the_version_never_falls(source: str) -> None:
     assert versions(network) == [2, 2, 2]
     for host in network.hosts:
         if source == "snapshot":
-            snapshot(network, host)
+            take_snapshot(network, host)
     for host in network.hosts:
         network.crash(host)
     for host in network.hosts[:2]:
         restart(network, host)
         assert host.node.table_versions == (2, 2)
     network.run(5 * SECOND)
-    assert logged(network.leader())[-1] == 2
+    assert logged_versions(network.leader())[-1] == 2
 
 
 def test_an_old_node_cannot_join_after_the_rise() -> None:
+    """REQ-UPGRADE-NEVERBACK: it would acknowledge entries that it can't apply."""
     network = founded()
     lost = network.leader().followers()[0]
     network.crash(lost)
@@ -180,7 +154,7 @@ def test_a_rise_that_was_never_committed_does_not_lock_the_old_release_out() -> 
     restart_old.begin()
     network.connect()
     network.run(5 * SECOND)
-    lead_with(network, first.followers()[1])
+    make_leader(network, first.followers()[1])
     network.heal()
     network.run(5 * SECOND)
     assert first.node.table_versions == (1, 2)
@@ -190,7 +164,7 @@ def test_a_rise_that_was_never_committed_does_not_lock_the_old_release_out() -> 
 def test_an_old_follower_gets_an_image_that_it_can_read() -> None:
     network, old = all_but_one_upgraded()
     leader = network.leader()
-    snapshot(network, leader)
+    take_snapshot(network, leader)
     assert next(leader.node.table.pieces())[0] == 1
     restart(network, old)
     network.run(5 * SECOND)
@@ -202,23 +176,24 @@ def test_a_new_cluster_starts_with_the_version_of_its_founders(
     old: tuple[int, ...], version: int
 ) -> None:
     """The first leader needn't be connected to every node."""
-    network = Network(3, old=old)
+    network = Network(size=3, old=old)
     network.connect()
     network.settle()
     network.crash(network.hosts[0])
     network.run(5 * SECOND)
-    assert logged(network.leader()) == [version]
+    assert logged_versions(network.leader()) == [version]
 
 
-def test_a_durable_server_rises_at_its_first_start() -> None:
-    network = founded(1, old=(0,))
+def test_a_durable_server_raises_the_version_at_its_first_start() -> None:
+    network = founded(size=1, old=(0,))
     assert versions(network) == [1]
     restart(network, network.hosts[0])
-    assert logged(network.hosts[0]) == [1, 2]
+    assert logged_versions(network.hosts[0]) == [1, 2]
 
 
 def test_an_old_durable_server_refuses_a_restricted_secret_before_its_first_term() -> None:
-    (host,) = Network(1, old=[0]).hosts
+    """REQ-UPGRADE-RESTRICTED: table version 1 would ignore the secret's prefix."""
+    (host,) = Network(size=1, old=[0]).hosts
     host.syncs = False
     host.node.serving.configure(Limits(), (Named("team", SECRET, b"team/"),), host.now)
     ((name, error),) = host.greet(version=5).take()

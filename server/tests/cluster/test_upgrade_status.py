@@ -14,7 +14,7 @@ from ticketing_server.web.health import health
 from ticketing_server.web.metrics import ServerState
 
 from tests.cluster.node_network import SECOND, Host
-from tests.cluster.test_upgrade import all_but_one_upgraded, restart
+from tests.cluster.rolling_upgrade import all_but_one_upgraded, restart
 
 
 def shown(host: Host) -> tuple[str, str]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from ticketing_server.cluster.leadership import UNKNOWN_SLOT
 from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.raft.messages import Append
@@ -19,7 +20,7 @@ from tests.dispatcher.dispatcher_driver import SECRET
 SPEC = load_spec("version3")
 
 
-class Older:
+class Version3Client:
     """A version 3 connection that a test controls directly. It records the node's output."""
 
     def __init__(self, host: Host) -> None:
@@ -59,33 +60,33 @@ class Older:
         return [decode(SPEC, "server", frame) for frame in frames]
 
 
-def test_a_follower_sends_requests_on() -> None:
+def test_a_follower_answers_with_moved() -> None:
     """REQ-V3-MOVED: a follower redirects a request by replying with the leader's slot."""
     network = founded()
     leader = network.leader()
-    older = Older(leader.followers()[0])
-    older.acquire(5)
-    assert older.take() == [("moved", {"request_id": 5, "slot": leader.slot})]
-    assert older.close == "no"
+    client = Version3Client(leader.followers()[0])
+    client.acquire(5)
+    assert client.take() == [("moved", {"request_id": 5, "slot": leader.slot})]
+    assert client.close == "no"
 
 
 def test_the_leader_serves_through_the_log() -> None:
     network = founded()
     leader = network.leader()
-    older = Older(leader)
-    older.acquire(1)
-    older.acquire(1, key=b"other")
+    client = Version3Client(leader)
+    client.acquire(1)
+    client.acquire(1, key=b"other")
     network.settle()
-    (_, one), (_, two) = older.take()
+    (_, one), (_, two) = client.take()
     assert one["request_id"] == two["request_id"] == 1
     fields = {"request_id": 2, "token": one["token"], "keys": [b"k", b"other"]}
-    older.feed(encode(SPEC, "client", "release_set", fields))
+    client.feed(encode(SPEC, "client", "release_set", fields))
     network.settle()
-    assert older.take() == [("error", {"request_id": 2, "code": v3.ERROR_GROUP_MISMATCH})]
-    network.agree()
+    assert client.take() == [("error", {"request_id": 2, "code": v3.ERROR_GROUP_MISMATCH})]
+    network.assert_replicas_agree()
 
 
-def test_a_loss_of_the_lead_leaves_requests_undecided() -> None:
+def test_a_deposed_leader_answers_pending_requests_with_indeterminate() -> None:
     """REQ-V3-LEAD: a deposed leader reports that pending requests have unknown outcomes.
 
     It sends an `I` frame for each such request, followed by a leader (`L`) frame. The connection
@@ -93,30 +94,30 @@ def test_a_loss_of_the_lead_leaves_requests_undecided() -> None:
     """
     network = founded()
     old = network.leader()
-    holder, older = Older(old), Older(old)
+    holder, client = Version3Client(old), Version3Client(old)
     holder.acquire(1)
-    older.acquire(1, wait_s=200)
+    client.acquire(1, wait_s=200)
     network.settle()
     holder.take()
-    assert older.take() == []
+    assert client.take() == []
     network.isolate(old, is_noticed=False)
-    older.acquire(2, key=b"x")
+    client.acquire(2, key=b"x")
     network.run(2 * SECOND)
-    assert older.take() == [
+    assert client.take() == [
         ("indeterminate", {"request_id": 1}),
         ("indeterminate", {"request_id": 2}),
-        ("leader", {"slot": 255}),
+        ("leader", {"slot": UNKNOWN_SLOT}),
     ]
-    older.acquire(3)
-    assert older.take() == [("moved", {"request_id": 3, "slot": 255})]
+    client.acquire(3)
+    assert client.take() == [("moved", {"request_id": 3, "slot": UNKNOWN_SLOT})]
     network.heal()
     network.run(SECOND)
     new = network.leader()
-    assert older.take() == [("leader", {"slot": new.slot})]
-    older.acquire(4)
-    assert older.take() == [("moved", {"request_id": 4, "slot": new.slot})]
-    assert older.close == "no"
-    network.agree()
+    assert client.take() == [("leader", {"slot": new.slot})]
+    client.acquire(4)
+    assert client.take() == [("moved", {"request_id": 4, "slot": new.slot})]
+    assert client.close == "no"
+    network.assert_replicas_agree()
     # The version 3 client's waiter was removed when the term ended.
     assert (
         new.node.serving.counters().waiters_attached
@@ -125,78 +126,79 @@ def test_a_loss_of_the_lead_leaves_requests_undecided() -> None:
     )
 
 
-def test_a_connection_serves_when_its_node_gains_the_lead() -> None:
+def test_an_open_connection_is_served_once_its_node_is_elected() -> None:
     network = founded()
     old = network.leader()
     target = old.followers()[1]
-    older = Older(target)
+    client = Version3Client(target)
     assert old.node.transfer(target.slot, network.now)
     old.turn()
     network.run(SECOND)
-    assert older.take() == [("leader", {"slot": target.slot})]
-    older.acquire(1)
+    assert client.take() == [("leader", {"slot": target.slot})]
+    client.acquire(1)
     network.settle()
-    assert [name for name, _ in older.take()] == ["granted"]
+    assert [name for name, _ in client.take()] == ["granted"]
     old_node = network.leader()
     assert target is old_node
     assert target.node.transfer(old.slot, network.now)
     target.turn()
     network.run(SECOND)
-    assert [name for name, _ in older.take()][-1] == "leader"
+    assert [name for name, _ in client.take()][-1] == "leader"
     network.run(100 * MS)
-    network.agree()
+    network.assert_replicas_agree()
 
 
-def test_a_drain_answers_what_was_proposed_and_refuses_what_waits() -> None:
+def test_a_drain_answers_proposed_requests_and_refuses_waiters() -> None:
     network = founded()
     leader = network.leader()
-    holder, older = Older(leader), Older(leader)
+    holder, client = Version3Client(leader), Version3Client(leader)
     holder.acquire(1)
     network.settle()
     holder.take()
-    older.acquire(1, wait_s=200)
-    older.acquire(2, key=b"x")
+    client.acquire(1, wait_s=200)
+    client.acquire(2, key=b"x")
     leader.node.serving.drain(network.now)
     leader.turn()
-    assert older.take() == []
+    assert client.take() == []
     network.settle()
-    assert [(name, fields["request_id"]) for name, fields in older.take()] == [
+    assert [(name, fields["request_id"]) for name, fields in client.take()] == [
         ("granted", 2),
         ("error", 1),
     ]
-    assert older.close == "linger"
+    assert client.close == "linger"
 
 
-def test_what_is_refused_in_the_turn_of_a_loss_is_not_undecided() -> None:
+def test_a_request_refused_as_the_leader_steps_down_is_not_also_indeterminate() -> None:
+    """REQ-V3-LEAD covers only unanswered requests. This one would otherwise get two replies."""
     network = founded()
     old = network.leader()
-    older = Older(old)
-    older.acquire(1, wait_s=200)
+    client = Version3Client(old)
+    client.acquire(1, wait_s=200)
     network.settle()
-    older.take()
+    client.take()
     fields = {"request_id": 2, "wait_s": 0, "lease_s": 60, "key": b"k"}
     data = encode(SPEC, "client", "acquire", fields)
     # A request for a lease above the maximum is rejected immediately.
-    old.node.serving.feed(older.number, data[:12] + b"\xff" + data[13:], network.now)
+    old.node.serving.feed(client.number, data[:12] + b"\xff" + data[13:], network.now)
     waits = encode(SPEC, "client", "acquire", {**fields, "request_id": 3})
-    old.node.serving.feed(older.number, waits, network.now)
+    old.node.serving.feed(client.number, waits, network.now)
     network.now += 2 * SECOND
     old.turn()
-    assert older.take() == [
+    assert client.take() == [
         ("error", {"request_id": 2, "code": v3.ERROR_BAD_LEASE}),
         ("indeterminate", {"request_id": 3}),
-        ("leader", {"slot": 255}),
+        ("leader", {"slot": UNKNOWN_SLOT}),
     ]
 
 
-def test_what_was_decided_before_a_connection_ended_is_answered_when_the_lead_is_lost() -> None:
+def test_a_half_closed_connection_gets_its_committed_grant_when_the_leader_steps_down() -> None:
     network = founded()
     old = network.leader()
-    older = Older(old)
+    client = Version3Client(old)
     network.settle()
-    older.acquire(1)
+    client.acquire(1)
     # The connection closes, but the log entry recording the disconnect is lost.
-    old.node.serving.eof(older.number)
+    old.node.serving.eof(client.number)
     old.turn()
     end = old.node.raft.log.last_index
     network.messages = [
@@ -206,8 +208,8 @@ def test_what_was_decided_before_a_connection_ended_is_answered_when_the_lead_is
     ]
     network.settle()
     assert old.node.replica.index == end - 1
-    assert older.take() == []
+    assert client.take() == []
     network.isolate(old, is_noticed=False)
     network.run(2 * SECOND)
-    assert [name for name, _ in older.take()] == ["granted"]
-    assert older.close == "linger"
+    assert [name for name, _ in client.take()] == ["granted"]
+    assert client.close == "linger"

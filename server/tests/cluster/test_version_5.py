@@ -39,13 +39,15 @@ def test_a_semaphore_and_its_labels_reach_every_node(size: int) -> None:
     *acquired, (_, inspected) = peered.take()
     assert [name for name, _ in acquired] == ["granted", "granted", "timed_out"]
     assert [holder.label for holder in decode_holders(SPEC, inspected["oldest"])] == [LABEL] * 2
-    network.agree()
+    network.assert_replicas_agree()
     assert all(host.node.table.counts().tickets == 2 for host in network.hosts)
 
 
 @pytest.mark.parametrize("name", ["acquire_limited", "inspect"])
 @pytest.mark.parametrize("old", [(), (2,)])
-def test_a_version_4_connection_has_no_new_requests(name: str, old: tuple[int, ...]) -> None:
+def test_a_version_4_connection_cannot_send_version_5_requests(
+    name: str, old: tuple[int, ...]
+) -> None:
     network = founded(old=old)
     leader = network.leader()
     peered, _ = leader.welcome(version=4)
@@ -71,7 +73,7 @@ def test_nothing_new_is_logged_while_a_node_is_old(read_bytes: int) -> None:
     assert peered.close == "no"
     assert leader.node.serving.counters().errors[pending] == 2
     # The followers' tables have version 1, and raise an error for anything newer.
-    network.agree()
+    network.assert_replicas_agree()
 
 
 def test_a_restricted_secret_is_refused_while_a_node_is_old() -> None:
@@ -84,12 +86,13 @@ def test_a_restricted_secret_is_refused_while_a_node_is_old() -> None:
 
 
 def test_a_node_that_does_not_know_the_table_version_admits_a_restricted_secret() -> None:
-    network = Network(3)
+    network = Network(size=3)
     restrict(network)
     assert network.hosts[0].welcome(secret=TEAM)[1]["role"] == c.ROLE_UNKNOWN
 
 
 def test_every_node_applies_a_prefix_and_a_new_rule_ends_the_connection() -> None:
+    """REQ-ACCESS-PREFIX, REQ-ACCESS-RELOAD: a follower without the prefix would grant the key."""
     network = founded()
     restrict(network)
     leader = network.leader()
@@ -106,5 +109,5 @@ def test_every_node_applies_a_prefix_and_a_new_rule_ends_the_connection() -> Non
         ("leader", {"leader": network.addresses[leader.slot]}),
         "linger",
     )
-    network.agree()
+    network.assert_replicas_agree()
     assert all(host.node.table.counts().tickets == 1 for host in network.hosts)
