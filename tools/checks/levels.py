@@ -205,7 +205,9 @@ def lint() -> Iterator[Part]:
     )
     yield from task_parts("lint")
     ruff = ("python -m ruff check .", "python -m ruff format --check .")
-    yield run("lint/python", *ruff, "lint-imports --no-cache")
+    yield run(
+        "lint/python", *ruff, "lint-imports --no-cache", "python -m tools.lint.imported_tests"
+    )
     yield run(
         "lint/table",
         f"cargo fmt {WORKSPACE} --all --check",
