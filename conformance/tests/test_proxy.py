@@ -173,3 +173,20 @@ def test_unframed_bytes_go_through_as_they_come():
     pair.far.send(b"\x16\x03\x01")
     assert pair.read(3) == b"\x16\x03\x01"
     pair.close()
+
+
+def test_split_forwards_a_few_bytes_per_write(pair, monkeypatch):
+    writes = []
+    sendall = socket.socket.sendall
+    to_client = pair.proxy.wait_connections(1, SECONDS).client
+
+    def record(sock, data):
+        if sock is to_client:
+            writes.append(len(data))
+        sendall(sock, data)
+
+    monkeypatch.setattr(socket.socket, "sendall", record)
+    pair.proxy.split("down", 10)
+    pair.far.send(GREETING)
+    assert pair.read(len(GREETING)) == GREETING
+    assert writes == [10, 10, 6]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import random
 import signal
+import socket
 import tempfile
 import time
 from collections.abc import Mapping
@@ -407,10 +408,12 @@ class Run:
         self._stopwatches[arguments.text("as", "w")] = now
         return {}
 
-    def _do_adapter(self, arguments: Arguments) -> None:
-        """Kill, stop or continue an adapter process: `adapter kill name`, `freeze`, `thaw`."""
+    def _do_adapter(self, arguments: Arguments) -> dict[str, Any]:
+        """Act on an adapter process: `adapter kill name`, `freeze`, `thaw` or `identify`."""
         word = arguments.word(0, "what to do")
         name = arguments.words[1] if len(arguments.words) > 1 else ""
+        if word == "identify":
+            return {"host": socket.gethostname(), "pid": self.adapter(name).pid}
         if word == "kill":
             self.adapter(name).kill()
             del self._used[name]
@@ -418,6 +421,7 @@ class Run:
             self.adapter(name).send_signal(signal.SIGSTOP if word == "freeze" else signal.SIGCONT)
         else:
             raise StepFailed(f"adapter has no verb {word}")
+        return {}
 
     # Checks that run after every case
 

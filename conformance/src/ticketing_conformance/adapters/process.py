@@ -170,6 +170,11 @@ class Adapter:
         """Whether the process is still running."""
         return self._process.poll() is None
 
+    @property
+    def pid(self) -> int:
+        """The id of the process."""
+        return self._process.pid
+
     def send_signal(self, number: int) -> None:
         """Send the process a signal."""
         self._process.send_signal(number)

@@ -27,6 +27,8 @@ from ticketing_conformance.time_scale import TIME_SCALE
 ACTIONS = ("hold", "cut", "cut_after", "eof")
 CONNECT_SECONDS = 5.0 * TIME_SCALE
 JOIN_SECONDS = 10.0 * TIME_SCALE
+# Without a pause, the receiver would get several writes in one read.
+SPLIT_GAP_SECONDS = 0.002
 DIRECTIONS = {"up": "client", "down": "server"}
 
 
@@ -75,6 +77,7 @@ class Proxy:
         self.condition = threading.Condition()
         self._held = {"up": False, "down": False}
         self._delay = {"up": 0.0, "down": 0.0}
+        self._write_bytes: dict[str, int] = {}
         self._rules: list[Rule] = []
         self._threads: list[threading.Thread] = []
         self._listener: socket.socket | None = None
@@ -214,7 +217,12 @@ class Proxy:
         self, connection: ProxiedConnection, way: str, sink: socket.socket, data: bytes
     ) -> bool:
         try:
-            sink.sendall(data)
+            if size := self._write_bytes.get(way):
+                for start in range(0, len(data), size):
+                    sink.sendall(data[start : start + size])
+                    time.sleep(SPLIT_GAP_SECONDS)
+            else:
+                sink.sendall(data)
         except OSError:
             self.cut(connection)
             return False
@@ -263,6 +271,11 @@ class Proxy:
         """
         for name in DIRECTIONS if way == "both" else (way,):
             self._delay[name] = seconds
+
+    def split(self, way: str, size: int) -> None:
+        """Forward at most `size` bytes per write in one or both directions; 0 means no limit."""
+        for name in DIRECTIONS if way == "both" else (way,):
+            self._write_bytes[name] = size
 
     def cut(self, connection: ProxiedConnection | None = None, how: str = "reset") -> None:
         """Close both sides of a connection, or of all connections if `connection` is None.

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 import time
 from typing import Any
 
 from ticketing_spec.codec import Holder, Malformed, encode, encode_holders, mac
+from ticketing_spec.model import ErrorCode
 
 from ticketing_conformance.adapters.values import as_list
 from ticketing_conformance.peers.certificates import certificates
@@ -157,6 +159,17 @@ class PeerVerbs:
         self._context.variables["url"] = url
         return values
 
+    def _do_unreachable(self, arguments: Arguments) -> dict[str, Any]:
+        """Provide an address that answers no SYN, because its listener's backlog is full."""
+        listener = socket.create_server(("127.0.0.1", 0), backlog=0)
+        self._context.closers.append(listener.close)
+        host, port = listener.getsockname()
+        filler = socket.create_connection((host, port), self._context.seconds_left())
+        self._context.closers.append(filler.close)
+        values = {"address": f"{host}:{port}", "url": f"ticketing://{host}:{port}"}
+        self._context.variables[arguments.text("as", "p")] = values
+        return values
+
     def _do_refuse(self, arguments: Arguments) -> None:
         self._server(arguments).refuse()
 
@@ -210,10 +223,16 @@ class PeerVerbs:
         cuts = arguments.integers("cuts")
         every = arguments.integer("every", 0)
         gap = arguments.integer("gap_ms", 0) / 1000
+        error = _error_named_in(arguments)
+        if error is not None:
+            fields = {"code": error.code, "text": error.name, **arguments.rest()}
+            arguments = Arguments(arguments.verb, [*arguments.words[:2], "error"], fields)
         data = self._bytes_to_send(conversation, arguments)
         if every:
             cuts = list(range(every, len(data), every))
         conversation.connection.send(data, cuts, gap)
+        if error is not None and error.closes:
+            conversation.connection.eof()
 
     def _bytes_to_send(self, conversation: Conversation, arguments: Arguments) -> bytes:
         if arguments.has("raw"):
@@ -352,6 +371,11 @@ class PeerVerbs:
             raise StepFailed(f"the client sent {unread.hex()} where nothing was expected")
         if connection.up.ended and not arguments.integer("ended", 0):
             raise StepFailed(f"the client ended the connection with {connection.up.ended}")
+
+
+def _error_named_in(arguments: Arguments) -> ErrorCode | None:
+    """Return the error whose name a `send` step has in place of a frame's name, if any."""
+    return next((error for error in the_spec().errors if [error.name] == arguments.words[2:]), None)
 
 
 def _take(arguments: Arguments, names: tuple[str, ...]) -> dict[str, Any]:

@@ -87,6 +87,9 @@ class ProxyVerbs:
     def _do_delay(self, arguments: Arguments) -> None:
         self._named(arguments).delay(self._way(arguments), arguments.integer("ms", 0) / 1000)
 
+    def _do_split(self, arguments: Arguments) -> None:
+        self._named(arguments).split(self._way(arguments), arguments.integer("every", 1))
+
     def _do_cut(self, arguments: Arguments) -> None:
         proxy = self._named(arguments)
         how = arguments.text("how", "reset")
