@@ -343,6 +343,10 @@ class Verbs:
     async def do_scope(self, fields: Fields) -> Fields:
         seconds, ended = fields.get("hold_ms", 0) / 1000, ""
         scope = self.acquiring(fields)
+        if fields.get("try"):
+            scope = await maybe_await(scope)
+            if scope is None:
+                raise ticketing.HeldError("the key is held")
         try:
             if self.api_of(fields) == "sync":
                 with scope as ticket:
