@@ -152,6 +152,7 @@ nav:
           - clients/README.md
           - The harness: conformance/README.md
           - conformance/ADAPTER.md
+          - conformance/REPLIES.md
           - conformance/CASES.md
           - conformance/LOCKSTEP.md
   - Contribute:
