@@ -158,6 +158,11 @@ func (c *core) onAuthFailure(err *Error, nowNs int64) {
 // hasEnded reports whether the client has finished closing and will send nothing more.
 func (c *core) hasEnded() bool { return c.closeReason != "" && !c.isClosing }
 
+// refusesReleases reports whether the client has ended, or is closing without releasing its tickets.
+func (c *core) refusesReleases() bool {
+	return c.hasEnded() || (c.isClosing && !c.settings.releaseOnClose)
+}
+
 // close cancels pending acquires, releases held tickets and shuts the client down. If a shutdown is
 // already in progress, the call waits for it to finish.
 func (c *core) close(waiting *call, nowNs int64) {

@@ -273,6 +273,7 @@ func (tt *ticketTable) markLost(t *heldTicket, reason LostReason) {
 		tt.remove(t, lost, err)
 		tt.core.requests.fail(t.acquire, err)
 		t.acquire = nil
+		tt.failExtends(t, err)
 		return
 	}
 	if reason != LostClosed { // The program closed the client, so it needs no warning.
@@ -330,7 +331,7 @@ func (tt *ticketTable) releaseTicket(t *heldTicket, c *call, nowNs int64) {
 		return
 	case t.release != nil:
 		err = t.releaseErr
-	case isLost && (t.isGoneOnServer || tt.core.hasEnded()):
+	case isLost && (t.isGoneOnServer || tt.core.refusesReleases()):
 		err = lostError(t)
 	case t.state == held || t.state == lost || t.state == confirming:
 		if c != nil {

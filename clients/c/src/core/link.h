@@ -100,10 +100,11 @@ struct tk_attempts {
 struct tk_rounds {
     const struct tk_target *target;
     struct tk_endpoint leader, named_by, lost;
+    struct tk_endpoint retried; /* the new leader that gets a second attempt in this round, if any */
     struct tk_endpoint *tried;
     size_t tried_count, tried_room;
     bool is_welcomed; /* a server of any role was authenticated in this round */
-    bool is_retried, has_auth_error;
+    bool has_auth_error;
     bool met_follower;
     bool skips_lost; /* the endpoint `lost` is left out, instead of being tried last */
     int extra;       /* how many extra rounds in a row followers have earned; 0 in an ordinary round */

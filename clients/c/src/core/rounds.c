@@ -29,7 +29,8 @@ int64_t tk_backoff_next(struct tk_backoff *backoff)
 void tk_rounds_begin(struct tk_rounds *rounds)
 {
     rounds->tried_count = rounds->pending.count = 0;
-    rounds->met_follower = rounds->is_retried = false;
+    rounds->met_follower = false;
+    rounds->retried.host[0] = '\0';
     if (rounds->extra > 0)
         return;
     rounds->silent.count = 0;
@@ -85,6 +86,8 @@ static bool next_listed(struct tk_rounds *rounds, struct tk_endpoint *next)
 
 static bool is_skipped(const struct tk_rounds *rounds, const struct tk_attempt *attempt)
 {
+    if (tk_same_endpoint(&rounds->retried, &attempt->endpoint))
+        return false;
     for (size_t i = 0; rounds->extra > 0 && i < rounds->silent.count; i++)
         if (tk_same_endpoint(&rounds->silent.all[i].endpoint, &attempt->endpoint) &&
             tk_same_ip(&rounds->silent.all[i].ip, &attempt->ip))
@@ -173,9 +176,9 @@ void tk_rounds_failed(struct tk_rounds *rounds, const struct tk_endpoint *endpoi
 void tk_rounds_try_again(struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
 {
     size_t at = place_of(rounds, endpoint);
-    if (endpoint->host[0] == '\0' || rounds->is_retried)
+    if (endpoint->host[0] == '\0' || rounds->retried.host[0] != '\0')
         return;
-    rounds->is_retried = true;
+    rounds->retried = *endpoint;
     if (at < rounds->tried_count)
         rounds->tried[at] = rounds->tried[--rounds->tried_count];
 }

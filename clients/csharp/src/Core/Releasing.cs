@@ -20,7 +20,7 @@ namespace Ticketing.Core
             {
                 core.Settle(call, null, ticket.ReleaseFailure);
             }
-            else if (isLost && (ticket.IsGoneOnServer || core.HasEnded))
+            else if (isLost && (ticket.IsGoneOnServer || core.RefusesReleases))
             {
                 core.Settle(call, null, ticket.Lost());
             }

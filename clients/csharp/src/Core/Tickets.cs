@@ -211,6 +211,7 @@ namespace Ticketing.Core
                 Remove(ticket, TicketState.Lost);
                 core.Requests.Fail(ticket.Acquire, failure);
                 ticket.Acquire = null;
+                FailExtends(ticket, failure);
                 return;
             }
             if (reason != LostReason.Closed) // The program closed the client, so it needs no warning.

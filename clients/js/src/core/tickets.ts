@@ -242,6 +242,7 @@ export class TicketTable {
     if (ticket.acquire !== undefined) {
       this.requests.settle(ticket.acquire, undefined, error);
       ticket.acquire = undefined;
+      this.failExtends(ticket, error);
       return;
     }
     // Don't warn if the ticket was lost because the program closed the client.

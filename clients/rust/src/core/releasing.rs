@@ -16,7 +16,7 @@ impl Core {
     /// Releases a ticket. Repeated calls get the same result as the first.
     pub(crate) fn release_ticket(&mut self, key: TicketKey, call: Option<Call>, now_ns: i64) {
         let is_lost = self.mark_lost_if_expired(key, now_ns);
-        let has_ended = self.has_ended();
+        let is_refused = self.has_ended() || (self.is_closing && !self.settings.release_on_close);
         let ticket = &mut self.tickets[key];
         let outcome = match (&mut ticket.release, ticket.state) {
             (Release::Pending(calls), _) => {
@@ -25,7 +25,7 @@ impl Core {
                 return;
             }
             (Release::Ended, _) => ticket.release_error.clone().map_or(Ok(()), Err),
-            (Release::NotRequested, _) if is_lost && (ticket.is_gone_on_server || has_ended) => {
+            (Release::NotRequested, _) if is_lost && (ticket.is_gone_on_server || is_refused) => {
                 Err(self.lost_error(key))
             }
             (Release::NotRequested, State::Held | State::Lost | State::Confirming) => {

@@ -383,6 +383,7 @@ impl Core {
         self.tickets[key].loss = Some(error.clone());
         if let Some(acquire) = self.tickets[key].acquire.take() {
             self.remove_ticket(key, State::Lost);
+            self.fail_extends(key, &error);
             self.fail(acquire, error);
             return;
         }

@@ -15,10 +15,12 @@ class Faults:
         self._connections = service.connections.values()
         self.has_delayed = False
         """Whether a fault may have kept a server from answering in time."""
+        self.has_cut = False
         self.has_refused = False
         """Whether a server may have refused a release, a cancel or the check of a ticket."""
 
     def cut(self) -> None:
+        self.has_cut = True
         for connection in self._connections:
             connection.cut()
 

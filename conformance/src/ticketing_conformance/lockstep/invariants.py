@@ -31,9 +31,13 @@ class Invariants:
         if not call.stalled_ns:
             is_in_time = call.limit_ms is None or took_ms <= call.limit_ms + 1
             require(is_in_time, f"{call.verb} outlasts its limit")
-        elif outcome in ("timeout", "connection") and not self._faults.has_delayed:
+        elif outcome in ("timeout", "connection") and not self._may_blame_server(call):
             ran_ms = took_ms - call.stalled_ns / NS_PER_MS
             require(ran_ms >= _LEAST_RUNNING_MS, f"{call.verb} blames the server for a stall")
+
+    def _may_blame_server(self, call: Call) -> bool:
+        # Only `open` gives up after one broken connection.
+        return self._faults.has_delayed or (call.verb == "open" and self._faults.has_cut)
 
     def check_ticket(self, ticket: Ticket) -> None:
         """Check a ticket at which the program has just looked."""

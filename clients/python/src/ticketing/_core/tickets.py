@@ -200,6 +200,7 @@ class TicketTable:
         if ticket.acquire is not None:
             self._requests.settle(ticket.acquire, None, error)
             ticket.acquire = None
+            self.fail_extends(ticket, error)
             return
         if reason is not LostReason.CLOSED:  # the program closed the client, so it needs no warning
             self._effects.append(Log("warning", str(error)))

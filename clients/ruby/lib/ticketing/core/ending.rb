@@ -39,6 +39,11 @@ module Ticketing
       @close_reason && !@is_closing
     end
 
+    # Returns whether the client has ended, or is closing without releasing its tickets.
+    def refuses_releases?
+      ended? || (@is_closing && !@settings.release_on_close)
+    end
+
     # Cancels pending acquires, releases held tickets and shuts the client down. Repeated calls wait
     # for the shutdown already in progress.
     def close(call, now_ns)

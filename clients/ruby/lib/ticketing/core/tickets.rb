@@ -193,7 +193,8 @@ module Ticketing
         ticket.release_waiters << call if call
         @core.link.start(now_ns) # After an auth error, the link may be idle.
       elsif ticket.release then @core.settle_call(call, error: ticket.release_error)
-      elsif is_lost && (ticket.gone_on_server || @core.ended?) then @core.settle_call(call, error: ticket.lost_error)
+      elsif is_lost && (ticket.gone_on_server || @core.refuses_releases?)
+        @core.settle_call(call, error: ticket.lost_error)
       elsif RELEASABLE.include?(ticket.state)
         ticket.release_waiters << call if call
         send_release(ticket, now_ns)
@@ -308,7 +309,7 @@ module Ticketing
         remove(ticket, :lost)
         @core.requests.fail(ticket.acquire, error)
         ticket.acquire = nil
-        return
+        return fail_extends(ticket, error)
       end
       @core.log(:warn, error.message) unless reason == :closed # The program closed the client, so it needs no warning.
       @core.notify(:lost, keys: ticket.shown_keys, token: ticket.token, reason:)

@@ -227,6 +227,11 @@ final class Ending extends Alarm {
         return closeReason != null && !isClosing;
     }
 
+    /** Returns whether the client has ended, or is closing without releasing its tickets. */
+    boolean refusesReleases() {
+        return hasEnded() || (isClosing && !core.settings.releaseOnClose());
+    }
+
     /**
      * Cancels pending acquires, releases held tickets and shuts the client down. If a shutdown is
      * already in progress, the call waits for it to finish.

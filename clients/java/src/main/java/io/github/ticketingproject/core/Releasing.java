@@ -31,7 +31,7 @@ final class Releasing {
         } else if (ticket.release != null && core.requests.has(ticket.release)) {
             addCall(ticket, call);
             core.link.start(nowNs); // After an auth error, the link may be idle.
-        } else if (isLost && (ticket.isGoneOnServer || core.ending.hasEnded())) {
+        } else if (isLost && (ticket.isGoneOnServer || core.ending.refusesReleases())) {
             core.settle(call, null, ticket.lost());
         } else if (ticket.state == State.HANDED_OVER) {
             core.settle(call, null, null);

@@ -35,7 +35,7 @@ final class Rounds {
 
     private final List<FailedAttempt> failures = new ArrayList<>();
     private boolean isWelcomed;
-    private boolean hasRetried;
+    private Endpoint retried;
     private boolean hasMetFollower;
     private int extraRounds;
 
@@ -80,7 +80,7 @@ final class Rounds {
         queue.clear();
         tried.clear();
         failures.clear();
-        hasRetried = false;
+        retried = null;
         if (leader != null) {
             queue.add(Place.of(leader));
         }
@@ -101,7 +101,7 @@ final class Rounds {
             if (!tried.add(next)) {
                 continue;
             }
-            if (extraRounds == 0 || !silent.containsKey(next)) {
+            if (extraRounds == 0 || !silent.containsKey(next) || next.endpoint().equals(retried)) {
                 return next;
             }
             failed(next, silent.get(next));
@@ -183,8 +183,8 @@ final class Rounds {
      * two nodes that redirect to each other can't cause an endless loop.
      */
     void tryAgain(Endpoint endpoint) {
-        if (endpoint != null && !hasRetried) {
-            hasRetried = true;
+        if (endpoint != null && retried == null) {
+            retried = endpoint;
             tried.removeIf(place -> place.endpoint().equals(endpoint));
         }
     }

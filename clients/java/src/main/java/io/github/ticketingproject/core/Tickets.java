@@ -263,6 +263,7 @@ final class Tickets {
             remove(ticket, State.LOST);
             core.requests.fail(ticket.acquire, failure);
             ticket.acquire = null;
+            failExtends(ticket, failure);
             return;
         }
         if (reason != LostReason.CLOSED) { // The program closed the client: it needs no warning.
