@@ -83,7 +83,9 @@ def test_replies_from_a_non_member_or_for_another_node_are_ignored() -> None:
 
 
 def test_a_node_with_a_log_refuses_to_found_another_cluster() -> None:
-    assert not founded(CLUSTER).found(founding_entry(ALONE), now_ns=0)
+    node = founded(CLUSTER)
+    assert node.found(founding_entry(ALONE), now_ns=0) is False
+    assert node.configuration == CLUSTER
 
 
 @pytest.mark.parametrize(

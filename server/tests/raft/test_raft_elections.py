@@ -31,7 +31,7 @@ def vote_replies(node: Raft, now_ns: int) -> list[VoteReply]:
     return [m for m in (*effects.now, *effects.after_sync) if isinstance(m, VoteReply)]
 
 
-def test_a_new_node_refuses_votes_for_400_ms_after_its_start_except_in_a_transfer() -> None:
+def test_a_node_refuses_votes_for_400_ms_after_its_start_except_in_a_transfer() -> None:
     """It may have supported a leader lease just before it stopped, which must end first."""
     assert not grants_vote(founded(CLUSTER), now_ms=399)
     assert grants_vote(founded(CLUSTER), now_ms=399, transfer=True)
@@ -79,7 +79,7 @@ def test_a_second_leader_of_one_term_is_an_error() -> None:
         leading().step(heartbeat(sender=2, term=2), 410 * MS)
 
 
-def test_a_node_whose_sync_hangs_does_not_campaign() -> None:
+def test_a_node_whose_sync_hangs_stops_campaigning() -> None:
     """It stops asking for votes once a write has taken 800 ms, as it couldn't store its own."""
     node = founded(CLUSTER)
     entry = Entry(index=2, term=1, kind=NOOP, stamp=0, payload=b"")
@@ -87,7 +87,7 @@ def test_a_node_whose_sync_hangs_does_not_campaign() -> None:
     node.take(now_ns=0)
     for now in range(0, 850, 50):
         node.tick(now * MS)
-    early_requests = [m.term for m in node.take(850 * MS).now]
+    early_requests = [m for m in node.take(850 * MS).now if isinstance(m, VoteRequest)]
     for now in range(850, 3000, 50):
         node.tick(now * MS)
     assert early_requests

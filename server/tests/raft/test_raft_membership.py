@@ -136,7 +136,8 @@ def test_a_learner_replaces_no_member_until_it_has_caught_up() -> None:
 def test_a_leader_changes_no_member_before_its_noop_is_committed() -> None:
     """An earlier leader may have left an uncommitted change on another node.
 
-    With both changes in effect, two majorities might have no node in common.
+    With both changes in effect, two majorities might have no node in common. Here, node 13 replaces
+    node 3, so the first change is the removal of node 3. The no-op has index 2.
     """
     node = founded(CLUSTER)
     node.step(heartbeat(sender=2, term=1, commit=1), now_ns=0)

@@ -95,9 +95,10 @@ def test_segment_that_grew_is_refused() -> None:
 def test_a_log_without_its_newest_segments_is_refused(count: int) -> None:
     """The closing marker shows that more followed. Without it, the rest would look complete."""
     directory = long_log()
-    for segment in segments_of(directory)[-count:]:
+    deleted = segments_of(directory)[-count:]
+    for segment in deleted:
         directory.unlink(segment_name(segment))
-    assert f"{segment_name(segment - count + 1)} is missing" in refusal_message(directory)
+    assert f"{segment_name(deleted[0])} is missing" in refusal_message(directory)
 
 
 def test_a_zeroed_newest_segment_is_refused() -> None:

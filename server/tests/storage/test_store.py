@@ -95,12 +95,15 @@ def test_a_restart_restores_the_newest_snapshot_and_the_entries_after_it(tmp_pat
     directory.close()
 
 
-def test_installed_snapshot_replaces_the_log(tmp_path: Path) -> None:
+@pytest.mark.parametrize("later_indexes", [(), (501, 502)], ids=["alone", "with entries"])
+def test_installed_snapshot_replaces_the_log(
+    tmp_path: Path, later_indexes: tuple[int, ...]
+) -> None:
     """Even the entries beyond its index go, because they conflict with the leader's (Raft §7)."""
     directory, (store, *_) = reopen(tmp_path)
     store.write([FIRST_SAVE, save_of(*map(batch, range(2, 900)))])
     snapshot = Snapshot(index=500, term=3, stamp=5000, configuration=CLUSTER)
-    after = (batch(501, term=3), batch(502, term=3))
+    after = tuple(batch(index, term=3) for index in later_indexes)
     store.write(
         [save_of(*after, hard_state=HardState(term=3), snapshot=snapshot)],
         install=b"sent by the leader",
