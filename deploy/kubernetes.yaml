@@ -3,7 +3,7 @@
 #
 #   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:0.8.0 server
 #   docker push YOUR-REGISTRY/ticketingd:0.8.0
-#   ticketingd certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc'
+#   ticketingd certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc' --host localhost
 #   kubectl create namespace ticketing
 #   kubectl --namespace ticketing create secret generic ticketing-tls --from-file=ca.crt=certs/ca.pem \
 #       --from-file=tls.crt=certs/server.pem --from-file=tls.key=certs/server.key
@@ -14,7 +14,8 @@
 # For ticketing-server, build deploy/Dockerfile instead. docs/platforms.md says what has been tested.
 #
 # cert-manager can also create the secret ticketing-tls; ask it for an ECDSA key, as in docs/operate/tls.md.
-# Clients need certs/ca.pem, the secret "clients", and the URL ticketings://ticketing.ticketing.svc:5225.
+# Clients need certs/ca.pem, the secret "clients", and a URL that lists every node:
+# ticketings://ticketing-0.ticketing-nodes.ticketing.svc:5225,ticketing-1.ticketing-nodes.ticketing.svc:5225,ticketing-2.ticketing-nodes.ticketing.svc:5225
 #
 # If all volumes are ever lost, the pods form a new cluster. To keep it from granting keys that are still held, add TICKETING_RESTART_GRACE
 # under "env" below, with the longest lease of your clients, such as 30s.

@@ -56,7 +56,7 @@ class Release:
         kubelets.join(plane, machines, archives)
         plane.serve_names(dns_keeps_s, machines[0].name)
         _, self._install, configure = steps("install")
-        self.fetch_secret, variables = configure.splitlines()
+        self.fetch_secret, variables = configure.rstrip().split("\n", 1)
         self.client = Client(plane.client_host, variables)
 
     def install(self, *values: str, chart: str = "deploy/helm") -> None:
@@ -88,8 +88,7 @@ class Release:
         eventually(lambda: sum(map(is_well, self.pods())) == len(SLOTS), "all pods are well")
 
     def leader(self) -> int:
-        hosts = ",".join(f"ticketing-{slot}.ticketing-nodes.ticketing.svc" for slot in SLOTS)
-        check = f"{self.client.variables} TICKETING_URL=ticketings://{hosts}\nticketing check"
+        check = f"{self.client.variables}\nticketing check"
         slots: list[str] = []
 
         def has_one() -> bool:

@@ -40,6 +40,7 @@ from manifests import (
 )
 from ticketing_server import certificates
 
+PAGE = MANIFEST.parents[1] / "docs/kubernetes.md"
 SECRETS = {"clients": "what-the-clients-of-a-test-know", "nodes": "what-the-nodes-of-a-test-know"}
 
 
@@ -104,6 +105,20 @@ def test_the_manifest_runs_a_cluster_with_tls(tmp_path: Path) -> None:
         tls = ticketing.sync.TlsOptions(ca_file=tmp_path / "certs" / "ca.pem")
         for address in addresses:
             expect_lock(f"ticketings://{address}:5225", SECRETS["clients"], tls=tls)
+
+
+@pytest.mark.parametrize("steps", [PAGE, MANIFEST], ids=lambda path: path.name)
+def test_the_urls_in_the_steps_list_every_node_and_fit_the_certificate(steps: Path) -> None:
+    text = steps.read_text("utf-8")
+    (command,) = re.findall(r"ticketingd certificates .*", text)
+    certified = re.findall(r"--host '?([^' ]+)", command)
+    urls = re.findall(r"(ticketings?)://([\w.:,-]+\d)", text)
+    advertised = re.findall(r":5227/([\w.-]+:5225)", MANIFEST.read_text())
+    assert ("ticketings", ",".join(advertised)) in urls
+    for scheme, endpoints in urls:
+        assert scheme == "ticketings", endpoints
+        for name in re.findall(r"([^,]+):\d+", endpoints):
+            assert any(fnmatch(name, host) for host in certified), f"no certificate for {name}"
 
 
 def made_secrets(tmp_path: Path, addresses: list[str]) -> dict[str, Path]:

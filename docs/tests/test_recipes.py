@@ -20,6 +20,7 @@ import pytest
 import ticketing.sync
 from ticketing_conformance.polling import eventually
 from ticketing_conformance.time_scale import TIME_SCALE
+from ticketing_server import certificates
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
 
@@ -228,13 +229,35 @@ def wait_for_waiter(server: ServerThread) -> None:
     eventually(lambda: server.counters().waiters_attached == 1)
 
 
-def test_the_cron_job_runs_on_one_machine(server: ServerThread, tmp_path: Path) -> None:
+@pytest.fixture
+def tls_server(tmp_path: Path) -> Iterator[ServerThread]:
+    """A server with TLS, as the manual sets one up. Its authority is in `tmp_path / "certs"`."""
+    certs = tmp_path / "certs"
+    certificates.run([str(certs), "--host", "127.0.0.1"])
+    with ServerThread(
+        SECRET, tls_cert=str(certs / "server.pem"), tls_key=str(certs / "server.key")
+    ) as running:
+        yield running
+
+
+def test_the_cron_job_runs_on_one_machine(tls_server: ServerThread, tmp_path: Path) -> None:
     crontab = recipe("cron")
     variables = dict(re.findall(r"^(\w+)=(.*)$", crontab, re.MULTILINE))
-    assert variables.keys() == {"PATH", "TICKETING_URL", "TICKETING_SECRET_FILE"}
+    assert variables.keys() == {
+        "PATH",
+        "TICKETING_URL",
+        "TICKETING_SECRET_FILE",
+        "TICKETING_CA_FILE",
+    }
     (tmp_path / "secret").write_text(SECRET)
-    variables = {name: environment(server).get(name, "") for name in variables}
-    variables["TICKETING_SECRET_FILE"] = str(tmp_path / "secret")
+    scheme = variables["TICKETING_URL"].partition("://")[0]
+    host, port = tls_server.address
+    variables = {
+        "PATH": environment(tls_server)["PATH"],
+        "TICKETING_URL": f"{scheme}://{host}:{port}",
+        "TICKETING_SECRET_FILE": str(tmp_path / "secret"),
+        "TICKETING_CA_FILE": str(tmp_path / "certs/ca.pem"),
+    }
     ((command, script),) = re.findall(
         r"^0 3 \* \* \* (ticketing .* (/\S+))$", crontab, re.MULTILINE
     )
@@ -248,7 +271,8 @@ def test_the_cron_job_runs_on_one_machine(server: ServerThread, tmp_path: Path) 
     eventually(lambda: reports.exists() and reports.read_text().endswith("\n"))
     (token,) = reports.read_text().split()
     # The host that ran the job would hold the key for a minute, so release it early.
-    with ticketing.sync.connect(server.url, secret=SECRET) as client:
+    tls = ticketing.sync.TlsOptions(ca_file=variables["TICKETING_CA_FILE"])
+    with ticketing.sync.connect(tls_server.url, secret=SECRET, tls=tls) as client:
         assert client.try_acquire("nightly-report") is None
         client.adopt(f"{token}:nightly-report", lease=1).release()
     mails = [host.communicate(timeout=LONG)[1] for host in hosts]
