@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import Raft, founding_entry
-from ticketing_server.raft.messages import NOOP, Entry, HardState, Snapshot, TimeoutNow, VoteReply
+from ticketing_server.raft.messages import (
+    NOOP,
+    Entry,
+    HardState,
+    Snapshot,
+    TimeoutNow,
+    VoteReply,
+    VoteRequest,
+)
 from ticketing_server.raft.state import CANDIDATE, LEADER, PRE_CANDIDATE, Restored
 from ticketing_server.raft.timing import MS
 
