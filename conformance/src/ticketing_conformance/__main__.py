@@ -334,7 +334,8 @@ def complete_run_faults(
     if options.daemon:
         faults += stale_daemon_lines(results)
     if not (suites or options.only or options.with_server):
-        named = {name for result in results for name in result.requirements}
+        # Lockstep doesn't count, because the same list must serve clients that take no part in it.
+        named = {name for it in results if it.suite != LOCKSTEP for name in it.requirements}
         cluster_tests = all_tests(found.languages, [CLUSTER_SUITE])
         named |= {name for test in cluster_tests for name in test.requirements}
         faults += coverage_faults(spec_requirements(), named, load_elsewhere())
