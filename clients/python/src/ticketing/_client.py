@@ -54,7 +54,7 @@ class Client:
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Give a copy its own identity, or the server would grant it the original's tickets."""
-        self._was_opened = False  # pickles of 0.8.0 lack it
+        self._was_opened = False  # pickles of 0.8 lack it
         self.__dict__.update(state)
         self._settings = self._options.after_fork(self._settings)
         self._pid = os.getpid()
