@@ -162,6 +162,13 @@ def search(session: nox.Session) -> None:
 
 
 @nox.session
+def coverage(session: nox.Session) -> None:
+    """Report the Python branches that no test reaches. Arguments choose other tests for pytest."""
+    words = ("-m", "tools.checks.coverage_report", *session.posargs)
+    run(session, *words, checks=True, table="checked", node=True, folder="server/sim")
+
+
+@nox.session
 def fuzz(session: nox.Session) -> None:
     """Fuzz every parser. `-- --help` lists the options, such as `--seconds` and `--only`."""
     development(fuzzing=True)
