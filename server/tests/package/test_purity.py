@@ -6,6 +6,7 @@ These modules must receive the current time, input data and random numbers as ar
 from __future__ import annotations
 
 import ast
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -73,7 +74,7 @@ def test_dispatcher_runs_without_a_clock_or_socket_in_reach() -> None:
         "import ticketing_server.cluster.node;"
         "print([m for m in ('asyncio', 'socket', 'ssl', 'random', 'uvloop') if m in sys.modules])"
     )
-    done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=WAIT_S
-    )
-    assert done.stdout.strip() == "[]"
+    # If coverage.py measured the program, it would import some of these modules itself.
+    variables = {name: it for name, it in os.environ.items() if not name.startswith("COVERAGE_")}
+    command = [sys.executable, "-c", program]
+    assert subprocess.check_output(command, env=variables, text=True, timeout=WAIT_S) == "[]\n"
