@@ -189,7 +189,7 @@ def soak(session: nox.Session) -> None:
 
 @nox.session
 def bench(session: nox.Session) -> None:
-    """Compare the servers and clients with Redis and etcd. `-- --help` lists the options."""
+    """Compare the servers and clients with other locks. `-- --help` lists the options."""
     run(session, "bench/run.py", *session.posargs, checks=True, table="release")
 
 

@@ -1,4 +1,4 @@
-"""Benchmark the servers and clients against Redis and Valkey, and a cluster against etcd.
+"""Benchmark the servers and clients against Redis, Valkey, etcd, ZooKeeper and PostgreSQL.
 
 In single-server benchmarks, the server and the load generator each get one core. In cluster
 benchmarks, the nodes and the load generator share all cores. Results are printed and saved to
@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -28,11 +29,13 @@ from measure import (
     load,
     other_servers,
     page,
+    postgresql,
     redis_servers,
     release_build,
     servers,
     silent_leader,
     table,
+    zookeeper,
 )
 from measure.faults import FAULTS
 from measure.figure import Figure, Plan, Result
@@ -50,6 +53,8 @@ MISSING = {
     "redis": redis_servers.MISSING,
     "go": load.GO_MISSING,
     "etcd": "ETCD IS MISSING: it is built with Go.",
+    "zookeeper": zookeeper.MISSING,
+    "postgresql": postgresql.MISSING,
 }
 VERSIONS: dict[str, Callable[[], str]] = {
     "compiled_table": servers.compiled_table_version,
@@ -57,6 +62,8 @@ VERSIONS: dict[str, Callable[[], str]] = {
     "redis": redis_servers.versions,
     "go": load.go_version,
     "etcd": lambda: load.go_version() and clusters.etcd_version(load.build_etcd()),
+    "zookeeper": zookeeper.version,
+    "postgresql": postgresql.version,
 }
 
 
@@ -290,9 +297,9 @@ def measure_each(figures: list[Figure], plan: Plan) -> tuple[list[Result], list[
 def measure_all(figures: list[Figure], arguments: argparse.Namespace) -> int:
     """Measure, print and save these rows. If one row fails, the others are still measured."""
     began = time.monotonic()
-    needed = {name for figure in figures for name in figure.needs}
+    needed = {name for figure in figures for name in (*figure.needs, *figure.optional)}
     versions = {name: VERSIONS[name]() for name in sorted(needed)}
-    missing = {name for name, version in versions.items() if not version}
+    missing = frozenset(name for name, version in versions.items() if not version)
     notice = "\n\n".join(MISSING[name] for name in sorted(missing))
     if notice:
         print(f"\n{notice}\n", file=sys.stderr)
@@ -301,7 +308,7 @@ def measure_all(figures: list[Figure], arguments: argparse.Namespace) -> int:
     if (used := host.other_use()) > OTHER_USE_MAX:
         print(f"OTHER PROGRAMS USE {used:.0%} OF THE CORES: expect noise.", file=sys.stderr)
     where = describe_setup(figures, arguments, versions)
-    results, errors = measure_each(figures, plan_of(arguments))
+    results, errors = measure_each(figures, replace(plan_of(arguments), missing=missing))
     where["other_use_of_the_cores"] = f"{used:.0%} before, {host.other_use():.0%} after"
     where["duration"] = f"{time.monotonic() - began:.0f} s"
     write(where, results)

@@ -88,12 +88,11 @@ def _callers_figures(
     gates: dict[int, float], *, slower: bool = False, tls: bool = False
 ) -> Iterator[Figure]:
     """Yield a row of ticketingd for each number of callers in `gates`."""
+    table = "ticketingd-cluster" if slower or tls else "plain-cluster"
     for callers, gate in gates.items():
         name = f"{'tls-' * tls}{'slow-' * slower}{callers}"
         title = f"{_callers(callers)}{', TLS' * tls}{', slower disk' * slower}"
-        yield _ticketingd_figure(
-            name, title, gate, "ticketingd-cluster", callers=callers, slower=slower, tls=tls
-        )
+        yield _ticketingd_figure(name, title, gate, table, callers=callers, slower=slower, tls=tls)
 
 
 FIGURES = (

@@ -8,9 +8,9 @@ import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from signal import SIGKILL
 
@@ -34,7 +34,7 @@ SECRETS = {"TICKETING_SECRET": SECRET}
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """A running three-node cluster. Addresses and process ids are indexed by node."""
+    """A running cluster, or one server. Addresses and process ids are indexed by node."""
 
     protocol: str
     addresses: tuple[str, ...]
@@ -46,6 +46,8 @@ class Cluster:
     """The authority of the nodes' certificate, if they use TLS."""
     nodes: Sequence[ServerProcess] = ()
     """Only Ticketing has these."""
+    variables: Mapping[str, str] = field(default_factory=SECRETS.copy)
+    """The environment variables with which a client logs in."""
 
 
 @contextmanager
@@ -90,7 +92,7 @@ def etcd(
             command = [*prefix, program, *options]
             node = servers.process(command, log, clean_environment(), cpus=None, ended_by=SIGKILL)
             processes.append(stack.enter_context(node))
-        leader = _wait_for_etcd(processes, logs, addresses, ca)
+        leader = wait_for_leader(processes, logs, lambda: _agreed_etcd_leader(addresses, ca))
         yield Cluster("etcd", tuple(addresses), tuple(each.pid for each in processes), leader, ca)
 
 
@@ -143,18 +145,13 @@ def ticketing(
         yield Cluster("ticketing", ours.addresses, pids, leader, ca, ours.nodes)
 
 
-def _wait_for_etcd(
-    processes: list[subprocess.Popen[bytes]],
-    logs: list[Path],
-    addresses: list[str],
-    ca: Path | None,
+def wait_for_leader(
+    processes: list[subprocess.Popen[bytes]], logs: list[Path], find: Callable[[], int | None]
 ) -> int:
-    """Wait until all nodes agree on a leader, and return the leader's index."""
+    """Wait until `find` returns a leader's index, or raise BenchError with the nodes' output."""
     deadline = time.monotonic() + LEADER_SECONDS
     while time.monotonic() < deadline:
-        named = {etcd_leader(address, addresses, ca) for address in addresses}
-        leader = named.pop()
-        if leader is not None and not named:
+        if (leader := find()) is not None:
             return leader
         for process, log in zip(processes, logs, strict=True):
             if process.poll() is not None:
@@ -162,6 +159,11 @@ def _wait_for_etcd(
         time.sleep(0.1)
     told = "\n".join(servers.said(log) for log in logs)
     raise BenchError(f"no agreed leader within {LEADER_SECONDS:.0f} s; node output:\n{told}")
+
+
+def _agreed_etcd_leader(addresses: list[str], ca: Path | None) -> int | None:
+    named = {etcd_leader(address, addresses, ca) for address in addresses}
+    return named.pop() if len(named) == 1 else None
 
 
 def etcd_leader(address: str, addresses: list[str], ca: Path | None = None) -> int | None:

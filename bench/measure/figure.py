@@ -30,6 +30,8 @@ class Plan:
     rounds: int
     seconds: float
     disk: Path
+    missing: frozenset[str] = frozenset()
+    """The programs that aren't installed, as `Figure.needs` names them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +66,8 @@ class Figure:
     """The name of the table that shows the row."""
     needs: tuple[str, ...] = ()
     """Other programs that must be installed: the keys of `VERSIONS` in run.py."""
+    optional: tuple[str, ...] = ()
+    """Programs that only some sides need. `measure` skips those in `Plan.missing`."""
     on_disk: bool = False
     """Whether this benchmark's server stores data on the disk specified by `Plan.disk`."""
     is_absolute: bool = False

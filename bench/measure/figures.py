@@ -6,6 +6,7 @@ from measure import (
     clients,
     cluster_figures,
     disk_figures,
+    everyday_figure,
     herd_figure,
     large_table_figures,
     redis_figures,
@@ -13,6 +14,7 @@ from measure import (
 )
 
 FIGURES = (
+    everyday_figure.FIGURE,
     *steady_figures.FIGURES,
     *large_table_figures.FIGURES,
     *redis_figures.FIGURES,

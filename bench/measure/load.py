@@ -13,7 +13,7 @@ from typing import Any
 
 from ticketing_server.driver.environment import clean_environment
 
-from measure.clusters import SECRETS, Cluster
+from measure.clusters import Cluster
 from measure.servers import GENERATOR_CPU, SERVER_CPU, BenchError, Running
 
 BENCH = Path(__file__).resolve().parents[1]
@@ -116,23 +116,27 @@ def cluster_pairs(cluster: Cluster, **options: str | float) -> dict[str, Any]:
     """Run the load generator against a Ticketing cluster's leader, without CPU pinning."""
     command = [str(FOLDER / "loadgen"), "--json", "--cluster", ",".join(cluster.addresses)]
     command += ["--server-pid", ",".join(map(str, cluster.pids)), "--warmup", "0.5"]
-    return _of_cluster([*command, *_flags({"connections": CLUSTER_CONNECTIONS, **options})])
+    command += _flags({"connections": CLUSTER_CONNECTIONS, **options})
+    return _of_cluster(cluster, command)
 
 
 def go_load(cluster: Cluster, seconds: float, **options: str | float) -> dict[str, Any]:
     """Load a cluster through its Go client. `options` are those of `cluster load`.
 
-    The callers connect to the leader, because an etcd follower would have to forward requests.
+    The callers connect to the leader, because a peer's follower would have to forward requests.
+    Redlock has no leader, so its callers connect to every server.
     """
+    is_leaderless = cluster.protocol == "redsync"
+    endpoints = cluster.addresses if is_leaderless else [cluster.addresses[cluster.leader]]
     command = [str(CLUSTER_PROGRAM), "load", f"-peer={cluster.protocol}", f"-time={seconds:f}s"]
-    command += [f"-endpoints={cluster.addresses[cluster.leader]}"]
+    command += [f"-endpoints={','.join(endpoints)}"]
     command += [f"-server-pids={','.join(map(str, cluster.pids))}"]
     command += [f"-ca={cluster.ca}"] if cluster.ca else []
-    return _of_cluster([*command, *_flags(options)])
+    return _of_cluster(cluster, [*command, *_flags(options)])
 
 
-def _of_cluster(command: list[str]) -> dict[str, Any]:
-    environment = clean_environment() | SECRETS
+def _of_cluster(cluster: Cluster, command: list[str]) -> dict[str, Any]:
+    environment = {**clean_environment(), **cluster.variables}
     for _ in range(TRIES - 1):
         try:
             return _check_requests(_figures_of(command, environment))

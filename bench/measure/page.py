@@ -11,8 +11,9 @@ from operator import itemgetter
 from pathlib import Path
 
 from measure import failure_table, table
+from measure.everyday_figure import LONGEST_WAIT, SYSTEMS
 from measure.failure_table import Outcome, Trial
-from measure.figure import OURS, Result, Round, longest_ms, requests_per_s
+from measure.figure import OURS, Result, Round, requests_per_s
 from measure.figures import FIGURES
 from measure.servers import BenchError
 from tools.builds.environments import ROOT
@@ -62,6 +63,8 @@ class Saved:
         given = {parts[name] for name in self.rounds if name in parts}
         if absent := [name for name in parts if parts[name] in given and name not in self.rounds]:
             options = f"--only {' '.join(absent)}"
+        elif absent := self._skipped_peers():
+            options = f"--only {table.EVERYDAY}, after installing {' and '.join(absent)}"
         elif self.failures and (absent := failure_table.missing_cells(self.failures)):
             options = f"--only failures --faults {' '.join(absent)}"
         elif given or self.failures:
@@ -71,6 +74,10 @@ class Saved:
         else:
             raise BenchError("none of the saved rows belongs on the benchmark page")
         raise BenchError(f"rows are missing; add the file of a run with {options}")
+
+    def _skipped_peers(self) -> list[str]:
+        rounds = self.rounds.get(table.EVERYDAY, [])
+        return sorted({it.needs for it in SYSTEMS for sides in rounds if it.name not in sides})
 
 
 def filled(page: str, blocks: Mapping[str, Sequence[str]]) -> str:
@@ -98,6 +105,9 @@ def headline(results: Sequence[Result]) -> list[str]:
         ours, theirs = (float(figure.replace(",", "")) for figure in medians(name))
         return f"{ours / theirs:.1f} times as fast"
 
+    def longest_wait(system: str) -> str:
+        return table.number(rows[table.EVERYDAY].side(system, itemgetter(LONGEST_WAIT)).median)
+
     rate, _ = medians("steady-0")
     mb = table.number(rows["steady-0"].side(OURS, itemgetter("mb")).most)
     single_rate, _ = medians("ticketingd-disk")
@@ -105,8 +115,10 @@ def headline(results: Sequence[Result]) -> list[str]:
     full_rate, _ = medians("steady-1000000")
     full_mb = table.number(rows["steady-1000000"].side(OURS, itemgetter("mb")).most)
     ordinary_rate, _ = medians("ticketingd-cluster-tls-64")
-    our_wait, their_wait = medians("contended-key", longest_ms)
     claims = (
+        "**If eight callers compete for one key on three nodes,** the longest wait is"
+        f" {longest_wait(OURS)} ms. It is {longest_wait('zookeeper')} ms with ZooKeeper,"
+        f" {longest_wait('etcd')} ms with etcd, and {longest_wait('redlock')} ms with Redlock.",
         "**With 64 ordinary callers and TLS,** each making one request at a time, three"
         f" `ticketingd` serve {ordinary_rate} requests a second. That is"
         f" {times('ticketingd-cluster-tls-64')} as etcd. For one caller, they are"
@@ -116,14 +128,11 @@ def headline(results: Sequence[Result]) -> list[str]:
         f"**Under that load, three nodes** serve {rate} requests a second, in at most {mb} MB each."
         f" That is {times('steady-0')} as one {rows['steady-0'].peer} without a disk. While a"
         f" million other locks are held, they serve {full_rate}, in {full_mb} MB each.",
-        "**If eight clients compete for one key on the Python server,** the longest wait is"
-        f" {our_wait} ms. With the lock library {rows['contended-key'].peer},"
-        f" it is {their_wait} ms.",
     )
     items = (
         textwrap.fill(each, 140, initial_indent="- ", subsequent_indent="  ") for each in claims
     )
-    words = "Bar chart of the requests per second of Ticketing, Redis or Valkey, and etcd"
+    words = "Bar chart of the lock rates of Ticketing, etcd, ZooKeeper, Redlock and PostgreSQL"
     return [f"![{words}]({PICTURE.as_posix()})", "", *items]
 
 

@@ -42,10 +42,9 @@ class Kind:
     """The first version that has the command `unlock`."""
 
 
-KINDS = (
-    Kind("Redis", "redis-server", "redis-server8", "DELEX", (8, 4)),
-    Kind("Valkey", "valkey-server", "valkey-server", "DELIFEQ", (9, 0)),
-)
+REDIS = Kind("Redis", "redis-server", "redis-server8", "DELEX", (8, 4))
+VALKEY = Kind("Valkey", "valkey-server", "valkey-server", "DELIFEQ", (9, 0))
+KINDS = (REDIS, VALKEY)
 
 
 def find(kind: Kind) -> tuple[str, str] | None:

@@ -8,7 +8,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from importlib.util import find_spec
@@ -98,6 +98,7 @@ def process(
     environment: dict[str, str],
     cpus: set[int] | None,
     ended_by: signal.Signals = signal.SIGTERM,
+    user: str | None = None,
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Run a process for the duration of a `with` block.
 
@@ -111,6 +112,7 @@ def process(
             stdout=output,
             stderr=subprocess.STDOUT,
             env=environment,
+            user=user,
         )
     if cpus is not None:
         os.sched_setaffinity(started.pid, cpus)
@@ -132,9 +134,20 @@ def said(log: Path) -> str:
 
 def wait_for_port(started: subprocess.Popen[bytes], log: Path, port: int) -> None:
     """Wait until the process accepts connections, or raise BenchError with its log."""
+
+    def is_open() -> bool:
+        with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1.0):
+            return True
+        return False
+
+    wait_until(started, log, is_open)
+
+
+def wait_until(started: subprocess.Popen[bytes], log: Path, is_ready: Callable[[], bool]) -> None:
+    """Wait until the process is ready, or raise BenchError with its log."""
     deadline = time.monotonic() + START_SECONDS
     while time.monotonic() < deadline and started.poll() is None:
-        with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1.0):
+        if is_ready():
             return
         time.sleep(0.02)
     raise BenchError(f"the server did not start within {START_SECONDS:.0f} s:\n{said(log)}")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any
 
+from measure.everyday_figure import LONGEST_WAIT, ONE_KEY, OWN_KEYS, SYSTEMS
 from measure.figure import (
     OURS,
     Gate,
@@ -91,8 +92,8 @@ def _goal(result: Result) -> str:
 _LATENCY = {"p50 ms": _both(p50_ms), "p99 ms": _both(p99_ms)}
 _RATE = {"requests/s": _both(requests_per_s), **_LATENCY}
 _THROUGHPUT = {"peer": _peer, **_RATE, "ratio of requests/s": _ratio()}
-#: The columns of the benchmark page's tables. A plain run measures the rows of these tables.
-PAGE: dict[str, dict[str, Cell]] = {
+#: The columns of the tables that have a row for each figure.
+COLUMNS: dict[str, dict[str, Cell]] = {
     "steady": {
         "both sides hold": _title,
         "peer": _peer,
@@ -110,15 +111,6 @@ PAGE: dict[str, dict[str, Cell]] = {
         "ratio of p99": _ratio(p99_ms),
     },
     "cluster": {"three Python nodes": _title, **_THROUGHPUT},
-    "contended": {
-        "one key, 8 callers": _title,
-        "peer": _peer,
-        "grants/s": _both(requests_per_s),
-        **_LATENCY,
-        "longest wait, ms": _both(longest_ms),
-        "ratio of grants/s": _ratio(),
-        "ratio of longest waits": _ratio(longest_ms),
-    },
     "herd": {
         "the leader is killed": _title,
         "peer": _peer,
@@ -150,10 +142,16 @@ PAGE: dict[str, dict[str, Cell]] = {
         "client CPU µs per pair": _both(itemgetter("cpu_us")),
         "ratio of pairs/s": _ratio(),
     },
-}
-#: The columns of the printed report. The page has the large table in a layout of its own.
-TABLES: dict[str, dict[str, Cell]] = {
-    **PAGE,
+    "plain-cluster": {"load": _title, **_THROUGHPUT},
+    "contended": {
+        "one key, 8 callers": _title,
+        "peer": _peer,
+        "grants/s": _both(requests_per_s),
+        **_LATENCY,
+        "longest wait, ms": _both(longest_ms),
+        "ratio of grants/s": _ratio(),
+        "ratio of longest waits": _ratio(longest_ms),
+    },
     "large": {
         "workload": _title,
         "unit": lambda result: result.figure.unit,
@@ -162,15 +160,33 @@ TABLES: dict[str, dict[str, Cell]] = {
         "ratio": _ratio(),
     },
 }
+#: This table has one figure, and a row for each of its sides.
+EVERYDAY = "everyday"
+TABLES = (EVERYDAY, *COLUMNS)
+#: The tables of the benchmark page, which a plain run measures. The others need `--only`.
+PAGE = frozenset(TABLES) - {"plain-cluster", "contended", "large"}
+
+
+def _everyday_rows(result: Result, columns: Sequence[str]) -> Iterator[list[str]]:
+    for system in SYSTEMS:
+        if system.name in result.rounds[0]:
+            spreads = (result.side(system.name, itemgetter(column)) for column in columns)
+            cells = (f"{number(s.median)} ({number(s.least)}–{number(s.most)})" for s in spreads)
+            yield [system.title, *cells, system.survives]
 
 
 def lines(name: str, results: Sequence[Result], *, with_goals: bool) -> list[str]:
     """Return the table with this name, or nothing if none of the results belongs in it."""
-    columns = TABLES[name] | {"goal": _goal} if with_goals else PAGE[name]
     chosen = [result for result in results if result.figure.table == name]
-    rows = [[cell(result) for cell in columns.values()] for result in chosen]
-    head = [list(columns), ["---"] * len(columns)]
-    return [f"| {' | '.join(row)} |" for row in head + rows] if rows else []
+    if name == EVERYDAY:
+        measured = (*OWN_KEYS, ONE_KEY, LONGEST_WAIT)
+        head = ["pairs a second", *measured, "a held lock survives"]
+        rows = [row for result in chosen for row in _everyday_rows(result, measured)]
+    else:
+        columns = COLUMNS[name] | {"goal": _goal} if with_goals else COLUMNS[name]
+        head = list(columns)
+        rows = [[cell(result) for cell in columns.values()] for result in chosen]
+    return [f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows)] if rows else []
 
 
 def facts(host: dict[str, str]) -> list[str]:

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 from measure import failure_table, page, table
+from measure.everyday_figure import LONGEST_WAIT, ONE_KEY, OWN_KEYS, SYSTEMS
 from measure.failure_table import Outcome, Trial
 from measure.faults import FAULTS
-from measure.figure import BEST, OURS, Result
+from measure.figure import BEST, OURS, Figure, Result
 from measure.figures import FIGURES
 from measure.servers import BenchError
 
@@ -25,16 +26,23 @@ def side(speed: float) -> dict[str, Any]:
     """Return every kind of measurement, for a side that is `speed` times as fast as the peer."""
     costs = ("server_cpu_us_per_request", "cpu_us", "mb", "half_s", "last_s", "lost")
     return {
-        **dict.fromkeys(("requests_per_s", "pairs_per_s"), 1000 * speed),
+        **dict.fromkeys(("requests_per_s", "pairs_per_s", *OWN_KEYS, ONE_KEY), 1000 * speed),
         **dict.fromkeys(costs, 1 / speed),
         "latency": dict.fromkeys(("p50_us", "p99_us", "max_us"), 8000 / speed),
+        LONGEST_WAIT: 8 / speed,
     }
 
 
-def save(path: Path, speed: float, *names: str) -> Path:
-    """Save a run of the named rows, or of all."""
+def peers_of(row: Figure) -> set[str]:
+    if row.table == table.EVERYDAY:
+        return {system.name for system in SYSTEMS} - {OURS}
+    return {"Valkey" if row.peer == BEST else row.peer}
+
+
+def save(path: Path, speed: float, *names: str, without: str = "") -> Path:
+    """Save a run of the named rows, or of all. The peer `without` wasn't installed."""
     results = [
-        Result(row, [{"Valkey" if row.peer == BEST else row.peer: side(1), OURS: side(speed)}])
+        Result(row, [{**dict.fromkeys(peers_of(row) - {without}, side(1)), OURS: side(speed)}])
         for row in ROWS
         if not names or row.name in names
     ]
@@ -77,15 +85,16 @@ def test_the_committed_run_gives_the_committed_pages(root: Path) -> None:
 
 def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     benchmarks, readme, chart = texts(root)
-    assert all(f"\n| {row.title} | " in benchmarks for row in ROWS)
+    rows = [*SYSTEMS, *(row for row in ROWS if row.table != table.EVERYDAY)]
+    assert all(f"\n| {row.title} | " in benchmarks for row in rows)
     assert "| 1 caller | etcd | 4,000 / 1,000 | 2.00 / 8.00 | 2.00 / 8.00 | 4.00 (" in benchmarks
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "the longest wait is 2.00 ms." in claims
+    assert "the longest wait is 2.00 ms. It is 8.00 ms with ZooKeeper" in claims
     assert "4.0 times as fast as etcd. For one caller, they are 4.0 times as fast." in claims
     assert "serve 4,000 requests a second, in at most 0.250 MB" in claims
-    assert chart.count(">4,000<") == 5
+    assert chart.count(">4,000<") == 3
 
 
 def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
@@ -138,6 +147,7 @@ def test_a_bad_file_or_page_changes_nothing(root: Path) -> None:
         (save(root / "one.json", 2, "ticketingd-disk"), "missing.* ticketingd-disk-one"),
         (save_failures(root / "killed.json", 1, "killed"), "missing.* --faults frozen cut-off "),
         (save(root / "none.json", 2, "large-expiry"), "none of the saved rows"),
+        (save(root / "few.json", 2, without="zookeeper"), "everyday, after installing zookeeper"),
         (root / page.PAGE, "is not the JSON file of a saved run"),
         (save(root / "two.json", 2), "lacks the lines <!-- run: headline -->"),
     ):

@@ -24,12 +24,16 @@ from tools.site.pages import Pages
 from tools.site.redirects import MOVED
 
 RESULTS = """
-| 1,000,000 other locks | Redis | 20.0 / 200 | 1 |
-| 100,000 other locks | a <b> | 50.0 / 100 | 1 |
-| 0 other locks | Redis | 2,000 / 500 | 1 |
-| three `ticketingd`, 1 caller | etcd | 7 / 9 | 1 |
 | three `ticketingd`, 1 caller, TLS | etcd | 40 / 10 | 1 |
-| three `ticketingd`, 64 callers, TLS | etcd | 200 / 20 | 1 |
+
+| pairs a second | 1 caller | 8 callers | 64 callers | 8 on one key |
+| three `ticketingd` | 50.0 (1.00–900) | 7 | 2,000 | 10 |
+| three etcd | 10.0 | 7 | 500 | 10 |
+| three ZooKeeper | 20.0 | 7 | 200 | 5 |
+| Redlock on three Redis | 100 | 7 | 1,000 | 1 |
+| Redlock without a disk | 200 | 7 | 1,000 | 20 |
+| one `ticketingd` in memory | 400 | 7 | 10,000 | 100 |
+| PostgreSQL's advisory locks | 800 | 7 | 5,000 | 50 |
 """
 
 
@@ -88,9 +92,11 @@ def test_a_mirror_fills_in_its_own_address(monkeypatch: pytest.MonkeyPatch) -> N
 def test_the_bars_follow_the_results() -> None:
     drawn = chart.draw(RESULTS)
     lengths = [float(width) for width in re.findall(r'width="([\d.]+)" height="16"', drawn)]
-    shares = (1, 0.25, 0.5, 1, 0.1, 1, 1, 0.25, 1, 0.1)
+    on_disk = [(0.5, 0.1, 0.2, 1), (1, 0.25, 0.1, 0.5), (1, 1, 0.5, 0.1)]
+    in_memory = [(0.5, 1, 0.25), (1, 0.5, 0.1), (1, 0.5, 0.2)]
+    shares = [share for block in on_disk + in_memory for share in block]
     assert lengths == pytest.approx([chart.BAR_MAX * share for share in shares], abs=0.1)
-    assert "a &lt;b&gt;" in drawn
+    assert ">50.0<" in drawn
     with pytest.raises(SystemExit, match="no row"):
         chart.draw("nothing")
 

@@ -24,6 +24,7 @@ POSTGRESQL_VERSIONS = Path("/usr/lib/postgresql")
 """Debian installs each version's server here, and doesn't put it on the PATH."""
 PYTHONS = ("python3.11", "python3.15")
 """The oldest and the newest CPython. The client's exit hook relies on undocumented behaviour."""
+ZOOKEEPER_JAR = Path("/usr/share/java/zookeeper.jar")
 KUBERNETES = FOLDER / "conda" / "kubernetes"
 RUST_FOR_ARM64 = FOLDER / "conda" / "rust-for-arm64"
 
@@ -210,7 +211,8 @@ ARM64_TOOLS = (
         "rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94",
     ),
 )
-LEVEL_TOOLS = {"machines": MACHINE_TOOLS, "before-release": ARM64_TOOLS}
+BENCH_TOOLS = (Tool("ZooKeeper", "the bench's peer", str(ZOOKEEPER_JAR), ("zookeeper",)),)
+LEVEL_TOOLS = {"machines": MACHINE_TOOLS, "before-release": ARM64_TOOLS, "bench": BENCH_TOOLS}
 """Only these levels need these tools, so CI doesn't install them."""
 
 

@@ -1,14 +1,14 @@
-"""Draws the main page's chart from the tables of `bench/README.md`.
+"""Draws the main page's chart from a table of `bench/README.md`.
 
-The chart shows a cluster under heavy and light loads, so that it includes the least favourable
-workload. In CI, an outdated chart is an error instead of being rewritten.
+The chart shows the everyday load with a lone caller too, which is our least favourable case.
+In CI, an outdated chart is an error instead of being rewritten.
 """
 
 from __future__ import annotations
 
 import os
 import re
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
 from html import escape
 from pathlib import Path
 
@@ -16,24 +16,25 @@ from tools.builds.environments import ROOT
 
 RESULTS = ROOT / "bench" / "README.md"
 CHART = ROOT / "docs" / "images" / "benchmark.svg"
-WIDTH, MARGIN, BAR_LEFT, BAR_MAX = 620, 20, 160, 355
-BAR_STEP, ROW_STEP, GROUP_STEP = 20, 25, 38
-#: Each heading has rows: the first cell of a row on the benchmark page, and the chart's label.
+WIDTH, MARGIN, BAR_LEFT, BAR_MAX = 790, 20, 240, 110
+BAR_STEP, GROUP_STEP, COLUMN_STEP = 22, 34, 180
+#: The loads, as the columns of the benchmark page name them.
+LOADS = ("1 caller", "64 callers", "8 on one key")
+#: Each heading has rows of that page's table.
 GROUPS = {
-    "Three nodes on disk, and one server in memory": (
-        ("0 other locks", "50 clients, 64 requests at a time each"),
-        ("100,000 other locks", "the same, while 100,000 other locks are held"),
-        ("1,000,000 other locks", "the same, while a million other locks are held"),
+    "Synced to disk": (
+        "three `ticketingd`",
+        "three etcd",
+        "three ZooKeeper",
+        "Redlock on three Redis",
     ),
-    "Three nodes of each, on disk and with TLS": (
-        ("three `ticketingd`, 1 caller, TLS", "1 client, one request at a time"),
-        ("three `ticketingd`, 64 callers, TLS", "64 clients, one request at a time each"),
+    "In memory": (
+        "one `ticketingd` in memory",
+        "PostgreSQL's advisory locks",
+        "Redlock without a disk",
     ),
 }
-NOTES = (
-    "Longer is faster. Each pair of bars has its own scale.",
-    "Of Redis and its fork Valkey, the faster one is shown.",
-)
+NOTE = "Longer is faster. Each block of bars has its own scale. Redlock always has three servers."
 _STYLE = """<style>
 svg { --paper: #f6f8fa; --ink: #1c2530; --ours: #0f857b; --other: #8793a1 }
 @media (prefers-color-scheme: dark) {
@@ -45,49 +46,46 @@ text { font: 14px system-ui, -apple-system, "Segoe UI", sans-serif; fill: var(--
 </style>"""
 
 
-@dataclass(frozen=True)
-class Bar:
-    """A server's name, and its requests per second as the page prints them."""
-
-    name: str
-    figure: str
-    kind: str
-
-    @property
-    def value(self) -> float:
-        """The figure as a number."""
-        return float(self.figure.replace(",", ""))
+def medians(page: str, system: str) -> dict[str, str]:
+    """Return a system's rate for each load, as the page prints it."""
+    row = dict(zip(_cells(page, "pairs a second"), _cells(page, system), strict=True))
+    return {load: row[load].split()[0] for load in LOADS}
 
 
-def bars(page: str, title: str) -> list[Bar]:
-    """Return our bar for a row of the page, and the peer's."""
-    row = re.search(rf"^\| {re.escape(title)} \| (.+?) \| ([\d,.]+) / ([\d,.]+) \|", page, re.M)
+def _cells(page: str, first: str) -> list[str]:
+    row = re.search(rf"^\| {re.escape(first)} \| (.+) \|$", page, re.M)
     if row is None:
-        raise SystemExit(f"{RESULTS} has no row for {title}")
-    return [Bar("ticketingd", row[2], "ours"), Bar(row[1], row[3], "other")]
+        raise SystemExit(f"{RESULTS} has no row for {first}")
+    return row[1].split(" | ")
+
+
+def _block(x: int, y: int, load: str, figures: Mapping[str, str]) -> Iterator[str]:
+    """Yield a load's name, and below it a bar for each system, on a linear scale from 0."""
+    yield _text(x, y, load, "note")
+    values = {system: float(figure.replace(",", "")) for system, figure in figures.items()}
+    for system, value in values.items():
+        y += BAR_STEP
+        length = round(value / max(values.values()) * BAR_MAX, 1)
+        kind = "ours" if "ticketingd" in system else "other"
+        yield f'<rect x="{x}" y="{y - 13}" width="{length}" height="16" class="{kind}"/>'
+        yield _text(x + length + 6, y, figures[system])
 
 
 def draw(page: str) -> str:
-    """Return the chart as SVG. The bars of one load share a linear scale that starts at 0."""
+    """Return the chart as SVG."""
     y = 34
-    parts = [_text(MARGIN, y, "Lock and unlock requests per second", "title")]
-    for heading, loads in GROUPS.items():
+    parts = [_text(MARGIN, y, "Pairs of lock and unlock per second, from Go, without TLS", "title")]
+    for heading, systems in GROUPS.items():
         y += GROUP_STEP
         parts.append(_text(MARGIN, y, heading, "heading"))
-        for load, label in loads:
-            y += ROW_STEP
-            parts.append(_text(MARGIN, y, label, "note"))
-            row = bars(page, load)
-            for bar in row:
-                y += BAR_STEP
-                length = round(bar.value / max(each.value for each in row) * BAR_MAX, 1)
-                box = f'x="{BAR_LEFT}" y="{y - 13}" width="{length}" height="16"'
-                parts += [_text(MARGIN + 14, y, bar.name), f'<rect {box} class="{bar.kind}"/>']
-                parts.append(_text(BAR_LEFT + length + 8, y, bar.figure))
-    y += GROUP_STEP - ROW_STEP
-    for note in NOTES:
-        y += BAR_STEP
-        parts.append(_text(MARGIN, y, note, "note"))
+        for column, load in enumerate(LOADS):
+            figures = {system: medians(page, system)[load] for system in systems}
+            parts += _block(BAR_LEFT + column * COLUMN_STEP, y, load, figures)
+        for system in systems:
+            y += BAR_STEP
+            parts.append(_text(MARGIN, y, system.replace("`", "")))
+    y += GROUP_STEP
+    parts.append(_text(MARGIN, y, NOTE, "note"))
     height = y + MARGIN
     size = f'width="{WIDTH}" height="{height}"'
     head = f'<svg xmlns="http://www.w3.org/2000/svg" {size} viewBox="0 0 {WIDTH} {height}">'

@@ -4,9 +4,12 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 )
+
+const peerNames = "etcd, postgresql, redsync, ticketing or zookeeper"
 
 // locker abstracts the client library being benchmarked. Its close method closes the library's
 // connections.
@@ -21,6 +24,8 @@ type held struct {
 	token  int64 // Increases with each holder of a key; 0 if the library has no tokens.
 }
 
+var errNotHeld = errors.New("the lock was no longer held")
+
 type opener func(ctx context.Context, endpoints []string) (locker, error)
 
 // dialer opens clients, with TLS unless its configuration is nil.
@@ -30,7 +35,7 @@ type dialer struct{ tls *tls.Config }
 func openerOf(peer, ca string) (opener, error) {
 	var with dialer
 	if ca != "" {
-		if peer == "redsync" {
+		if peer != "etcd" && peer != "ticketing" {
 			return nil, fmt.Errorf("-ca can't be used with -peer %s", peer)
 		}
 		text, err := os.ReadFile(ca)
@@ -45,10 +50,14 @@ func openerOf(peer, ca string) (opener, error) {
 	switch peer {
 	case "etcd":
 		return with.openEtcd, nil
+	case "postgresql":
+		return openPostgreSQL, nil
 	case "redsync":
 		return openRedsync, nil
 	case "ticketing":
 		return with.openTicketing, nil
+	case "zookeeper":
+		return openZooKeeper, nil
 	}
-	return nil, fmt.Errorf("-peer is %q; expected etcd, redsync or ticketing", peer)
+	return nil, fmt.Errorf("-peer is %q; expected %s", peer, peerNames)
 }

@@ -1,7 +1,7 @@
 // Cluster runs a benchmark against a cluster. The benchmark runner is responsible for starting and
 // restarting the nodes.
 //
-//	cluster load   locks and unlocks through the Go client of etcd, Redsync or Ticketing, with one
+//	cluster load   locks and unlocks through the Go client of Ticketing or a peer, with one
 //	               connection per caller, and prints one JSON object
 //	cluster watch  holds some locks and keeps acquiring others on etcd or Ticketing until it is
 //	               killed, and prints the Unix time of each grant, failure and lost lock
@@ -45,8 +45,8 @@ func run(arguments []string) error {
 
 func loadCommand(arguments []string) (*figures, error) {
 	flags := flag.NewFlagSet("load", flag.ExitOnError)
-	peer := flags.String("peer", "ticketing", "etcd, redsync or ticketing")
-	endpoints := flags.String("endpoints", "", "the leader's `HOST:PORT`")
+	peer := flags.String("peer", "ticketing", peerNames)
+	endpoints := flags.String("endpoints", "", "the leader's `HOST:PORT`; for redsync, that of every server, comma-separated")
 	ca := flags.String("ca", "", "use TLS, and trust the authority in this `FILE`")
 	name := flags.String("job", "pairs", "pairs, arrivals or contended")
 	callers := flags.Int("callers", 64, "callers, each with a connection of its own")

@@ -5,23 +5,32 @@ import (
 	"errors"
 
 	"github.com/go-redsync/redsync/v4"
+	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 )
 
-// redsyncLocker uses the Redsync library, with its default settings, on one Redis server.
+// redsyncLocker uses the Redsync library with its default settings. With several Redis servers,
+// that is Redlock: a lock needs a majority of them.
 type redsyncLocker struct {
-	client *redis.Client
-	locks  *redsync.Redsync
+	clients []*redis.Client
+	locks   *redsync.Redsync
 }
 
 func openRedsync(ctx context.Context, endpoints []string) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: endpoints[0]})
-	if err := client.Ping(ctx).Err(); err != nil {
-		client.Close()
-		return nil, err
+	r := &redsyncLocker{}
+	var pools []redsyncredis.Pool
+	for _, address := range endpoints {
+		client := redis.NewClient(&redis.Options{Addr: address})
+		r.clients = append(r.clients, client)
+		if err := client.Ping(ctx).Err(); err != nil {
+			r.close()
+			return nil, err
+		}
+		pools = append(pools, goredis.NewPool(client))
 	}
-	return &redsyncLocker{client, redsync.New(goredis.NewPool(client))}, nil
+	r.locks = redsync.New(pools...)
+	return r, nil
 }
 
 // lock starts again if Redsync runs out of tries, so that a starved caller shows as a long wait.
@@ -39,10 +48,14 @@ func (r *redsyncLocker) lock(ctx context.Context, key string) (*held, error) {
 	return &held{unlock: func(ctx context.Context) error {
 		released, err := mutex.UnlockContext(ctx)
 		if err == nil && !released {
-			return errors.New("the lock was no longer held")
+			return errNotHeld
 		}
 		return err
 	}}, nil
 }
 
-func (r *redsyncLocker) close() { r.client.Close() }
+func (r *redsyncLocker) close() {
+	for _, client := range r.clients {
+		client.Close()
+	}
+}
