@@ -19,8 +19,9 @@ from tools.trials.packages import faults_of
 
 NOT_OUR_VERSION = re.compile(
     r"(^|/)(tests?/|CHANGELOG\.md)|^(spec|conformance)/(?!pyproject)|^bench/(?!.*Cargo\.lock)"
+    r"|^tools/constraints\.txt"
 )
-"""Files in which a version is history or an example."""
+"""Files in which a version is history, an example, or that of another project."""
 
 
 def test_all_packages_have_one_version() -> None:
