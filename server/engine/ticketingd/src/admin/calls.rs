@@ -19,6 +19,7 @@ use crate::settings::as_written::for_shell;
 
 pub const REASON_CHARS_MAX: usize = 200;
 const COMMIT_TIMEOUT_NS: u64 = 5 * SECOND;
+const LOG_WAIT_NS: u64 = 5 * SECOND;
 const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
 const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its \
                              backup could lack tickets; wait, or use another node. Use `recover` \
@@ -53,6 +54,9 @@ pub struct Call {
 
 enum State {
     New,
+    AwaitingLog {
+        until_ns: u64,
+    },
     Status {
         cursor: u32,
         longest_queue: usize,
@@ -96,11 +100,30 @@ impl Call {
         let has_new_snapshot = self.snapshot_index != latest;
         self.snapshot_index = latest;
         match self.state {
-            State::New => self.begin(host),
+            State::New if self.needs_log(host) => {
+                let until_ns = host.now + LOG_WAIT_NS;
+                self.state = State::AwaitingLog { until_ns };
+                Ok(Progress::Pending(until_ns))
+            }
+            State::AwaitingLog { until_ns } if host.now < until_ns && self.needs_log(host) => {
+                Ok(Progress::Pending(until_ns))
+            }
+            State::New | State::AwaitingLog { .. } => self.begin(host),
             // A snapshot from the leader replaces the table, and gives its items other numbers.
             State::Tickets(_) | State::Waiters(_) if has_new_snapshot => self.begin(host),
             _ => self.resume(host),
         }
+    }
+
+    /// Return whether the call should wait for a server that has just started. A leader is ready
+    /// once it takes requests, but its lock table lacks the tickets in its log until its first
+    /// commit.
+    fn needs_log(&self, host: &Host<impl Backend>) -> bool {
+        let uses_table = matches!(
+            self.request.method,
+            Method::ListTickets | Method::ListWaiters | Method::ForceRelease | Method::TakeSnapshot
+        );
+        uses_table && !host.core.has_been_current() && host.core.not_ready(host.now).is_none()
     }
 
     fn decode<T: Message + Default>(&self) -> Result<T, Refusal> {
@@ -254,7 +277,7 @@ impl Call {
         let ticket = |number| answers::ticket(host.core, number, host.now);
         let waiter = |number| answers::waiter(host.core, number, host.now);
         let answer = match &mut self.state {
-            State::New => None,
+            State::New | State::AwaitingLog { .. } => None,
             State::Status {
                 cursor,
                 longest_queue,

@@ -43,6 +43,7 @@ class Actions:
         """Force-release a ticket, and return its details once the release has been applied."""
         if not key:
             raise Refusal("INVALID_ARGUMENT", "the key is empty; give one of the ticket's keys")
+        await self._host.wait_for_log()
         await self._host.turn()
         self._expect_leader("end tickets")
         before = self._ticket(key, token)

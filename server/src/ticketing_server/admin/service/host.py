@@ -12,6 +12,9 @@ from ticketing_server.driver.logger import Logger
 from ticketing_server.driver.walker import Walker
 from ticketing_server.web.metrics import ServerState
 
+_LOG_WAIT_S = 5.0
+_LOG_POLL_S = 0.005
+
 
 class NodeInfo(NamedTuple):
     """A node's role, and how up to date its state is."""
@@ -75,6 +78,9 @@ class NodeAccess(Protocol):
         can't be started.
         """
 
+    def has_been_current(self) -> bool:
+        """Return whether the lock table has been up to date at any time since the start."""
+
     def why_behind(self) -> str:
         """Return why a follower isn't applying what its leader commits, or "" if it is."""
 
@@ -121,6 +127,19 @@ class Host:
         """
         self.begin_turn()
         await asyncio.sleep(0)
+
+    async def wait_for_log(self) -> None:
+        """Give a server that has just started a few seconds to apply its log.
+
+        A leader is ready once it takes requests, but its lock table lacks the tickets in its log
+        until its first commit.
+        """
+        loop = asyncio.get_running_loop()
+        give_up_s = loop.time() + _LOG_WAIT_S
+        while self.node is not None and not self.node.has_been_current():
+            if loop.time() > give_up_s or not self.is_ready():
+                return
+            await asyncio.sleep(_LOG_POLL_S)
 
     def node_info(self) -> NodeInfo:
         """Return the node's current role and log position."""

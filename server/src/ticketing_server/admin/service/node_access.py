@@ -61,6 +61,10 @@ class DriverNodeAccess:
                 " ticketing-admin status"
             )
 
+    def has_been_current(self) -> bool:
+        """Return whether the lock table has been up to date at any time since the start."""
+        return self._driver.node.readiness.has_been_current
+
     def why_behind(self) -> str:
         """Return why a follower isn't applying what its leader commits, or "" if it is."""
         node = self._driver.node
@@ -71,7 +75,7 @@ class DriverNodeAccess:
 
         Raise OperationFailed on failure.
         """
-        if not self._driver.node.readiness.has_been_current:
+        if not self.has_been_current():
             raise OperationFailed(_LOG_NOT_APPLIED if self._is_alone else _NO_LEADER_YET)
         try:
             return await self._driver.snapshot_now()

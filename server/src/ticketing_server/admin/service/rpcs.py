@@ -76,6 +76,7 @@ class AdminService:
                 "FAILED_PRECONDITION",
                 "there are no backups in memory mode; start the server with --data-dir",
             )
+        await self._host.wait_for_log()
         self._log("take_snapshot", caller)
         # Report the state from before the snapshot, because later changes may be missing from it.
         state = self._state()
@@ -104,6 +105,7 @@ class AdminService:
         """Build a page of tickets or waiters incrementally."""
         limit = _limit(request.limit)
         key = _filter(request.key)
+        await self._host.wait_for_log()
         await self._host.turn()
         walk = self._host.dispatcher.walk(what, request.after, limit, key)
         return await self._host.walker.finish(walk)
