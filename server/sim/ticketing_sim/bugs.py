@@ -16,6 +16,7 @@ A bug with a `model` is for the search of every interleaving, and needs no `seed
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import tomllib
@@ -36,7 +37,8 @@ LIST = Path(__file__).with_name("bugs.toml")
 SEEDS_MAX = 50
 PYTHON, LOCKSTEP, NATIVE, SEARCH = "python", "lockstep", "native", "search"
 """The ways to look for a bug."""
-_TIMEOUT_S = 900
+_CPU_LIMIT_S = 900
+"""Only CPU time counts, because these checks run at a low priority beside others."""
 _FOUND_EXIT = 7
 _RAFT = "ticketing_server.raft."
 _NODE = tuple(f"ticketing_server.{name}." for name in ("cluster", "storage", "dispatcher"))
@@ -129,11 +131,12 @@ def _bugs_of(mode: str) -> list[Bug]:
     return [bug for bug in load_bugs() if bug.seeds and (bug.is_in_raft_core or mode == PYTHON)]
 
 
-def _seed_and_run(wanted: str, mode: str = PYTHON) -> int:
+def _seed_and_run(wanted: str, mode: str = PYTHON, cpu_limit_s: str = "0") -> int:
     """Inject a bug, then run the simulation with one seed after another until it fails.
 
-    This function must run in a separate process.
+    This function must run in a separate process. SIGPROF ends it at the limit, unless that is 0.
     """
+    signal.setitimer(signal.ITIMER_PROF, float(cpu_limit_s))
     bug = next(bug for bug in _bugs_of(mode) if bug.id == wanted)
     with TemporaryDirectory(prefix="ticketing-bug-") as folder:
         try:
@@ -188,21 +191,19 @@ def _simulate(bug: Bug, mode: str) -> int:
     return 0
 
 
-def find(bug: Bug, mode: str = PYTHON) -> tuple[bool, str]:
+def find(bug: Bug, mode: str = PYTHON, cpu_limit_s: float = _CPU_LIMIT_S) -> tuple[bool, str]:
     """Run the simulator with a bug injected.
 
     Return whether the simulator found the bug, along with its output.
     """
-    try:
-        done = subprocess.run(
-            [sys.executable, "-m", "ticketing_sim.bugs", bug.id, mode],
-            capture_output=True,
-            text=True,
-            timeout=_TIMEOUT_S,
-            check=False,
-        )
-    except subprocess.TimeoutExpired:
-        return False, f"no end within {_TIMEOUT_S} s"
+    done = subprocess.run(
+        [sys.executable, "-m", "ticketing_sim.bugs", bug.id, mode, str(cpu_limit_s)],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if done.returncode == -signal.SIGPROF:
+        return False, f"no end within {cpu_limit_s:g} s of CPU time"
     output = done.stdout.strip() or done.stderr.strip() or f"exit {done.returncode}"
     return done.returncode == _FOUND_EXIT, output
 

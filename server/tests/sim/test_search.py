@@ -36,6 +36,12 @@ def test_a_search_that_is_cut_short_fails():
     assert main(["--model=lease", "--states=50"]) == 1
 
 
+def test_a_bug_is_missed_if_its_search_runs_out_of_cpu_time(monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(LIST.parents[1]))
+    (bug,) = (bug for bug in load_bugs() if bug.id == "answers-during-transfer")
+    assert find(bug, SEARCH, cpu_limit_s=0.001) == (False, "no end within 0.001 s of CPU time")
+
+
 def test_a_violation_has_its_shortest_trace_in_words(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(LIST.parents[1]))
     (bug,) = (bug for bug in load_bugs() if bug.id == "answers-during-transfer")
