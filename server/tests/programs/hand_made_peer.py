@@ -13,7 +13,14 @@ from pathlib import Path
 
 from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.peers import frames
-from ticketing_server.peers.handshake import BULK, CONTROL, NONCE_BYTES, Handshake, Hello
+from ticketing_server.peers.handshake import (
+    BULK,
+    CONTROL,
+    NONCE_BYTES,
+    Handshake,
+    Hello,
+    decode_opening,
+)
 from ticketing_server.peers.messages import CardExtras
 from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
@@ -36,6 +43,7 @@ CARD = Hello(
     extras=CardExtras(is_alone=False),
 )
 _PING_S = 0.1
+_ACCEPTS_MAX = 10
 _numbers = count(1)
 
 
@@ -109,6 +117,7 @@ class NodeWithPeer:
         self.listener = stack.enter_context(socket.socket())
         self.listener.bind(("127.0.0.1", ports[1]))
         self.listener.settimeout(WAIT_S)
+        self._accepted: list[socket.socket] = []
         hosts = ("127.0.0.1", host, "127.0.0.1")
         self.members = ",".join(f"{hosts[n]}:{ports[n]}/127.0.0.1:{ports[n + 3]}" for n in range(3))
         self.data = folder / "data"
@@ -126,6 +135,23 @@ class NodeWithPeer:
     def connect(self) -> socket.socket:
         return self._stack.enter_context(socket.create_connection(self.address, WAIT_S))
 
+    def _accept_pair(self) -> list[socket.socket]:
+        """Return both connections of one of the node's attempts.
+
+        If listening begins in the middle of an attempt, only one arrives, and the node closes it.
+        """
+        self.listener.listen()
+        halves: dict[int, socket.socket] = {}
+        for _ in range(_ACCEPTS_MAX):
+            sock = self._stack.enter_context(self.listener.accept()[0])
+            sock.settimeout(WAIT_S)
+            for hello in frames.FrameReader().feed(sock.recv(1 << 16, socket.MSG_PEEK)):
+                pair = decode_opening(hello.body).pair
+                if pair in halves:
+                    return [halves[pair], sock]
+                halves[pair] = sock
+        raise ConnectionError("the node hasn't opened both connections of a pair")
+
     def open(self, channel: int, pair: int = 0, secret: str = CLUSTER_SECRET, **card) -> Connection:
         """Dial the node or let it dial, and begin a handshake. `card` changes the peer's card."""
 
@@ -134,8 +160,8 @@ class NodeWithPeer:
             return CARD._replace(channel=channel, pair=pair, nonce=nonce, **card)
 
         if self.slot == 0:
-            self.listener.listen()
-            sock, dialed = self.listener.accept()[0], None
+            self._accepted = self._accepted or self._accept_pair()
+            sock, dialed = self._accepted.pop(0), None
         else:
             sock, dialed = self.connect(), (channel, pair, self.slot)
         handshake = Handshake(hello, [secret.encode()], dialed=dialed)

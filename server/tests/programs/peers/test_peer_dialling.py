@@ -47,7 +47,6 @@ def test_a_look_up_may_take_longer_than_dialling(named: NodeWithPeer, dns: Syste
 def test_a_look_up_that_hangs_delays_neither_dialling_nor_stopping(
     named: NodeWithPeer, dns: SystemFaults
 ) -> None:
-    named.listener.listen()
     named.node.start()
     control, _ = named.pair()
     dns.resolve(NAME, HANG)

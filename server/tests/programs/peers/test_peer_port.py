@@ -57,8 +57,6 @@ def unstarted(program: list[str], request, tmp_path: Path) -> Iterator[NodeWithP
 
 @pytest.fixture
 def empty(unstarted: NodeWithPeer) -> NodeWithPeer:
-    # Otherwise, only one of the node's two connections might arrive, and it would close that one.
-    unstarted.listener.listen()
     unstarted.node.start()
     return unstarted
 
@@ -83,6 +81,14 @@ def test_a_pair_comes_back_after_the_peer_restarted(empty: NodeWithPeer) -> None
     empty.logs("peer_down", "slot=1")
     assert empty.pair(node_id=21, run=2)[0].handshake.peer.run == card.run
     eventually(lambda: len(empty.lines("peer_up", "slot=1")) == 2, "it is logged")
+
+
+@pytest.mark.parametrize("unstarted", [0], ids=["dials"], indirect=True)
+def test_a_node_dials_again_after_half_a_pair_was_lost(empty: NodeWithPeer) -> None:
+    empty.listener.listen()
+    empty.listener.accept()[0].close()
+    empty.pair()
+    empty.logs("peer_up", "slot=1")
 
 
 @sampled_in_python("tests/peers/test_peer_handshake.py has the reasons.")

@@ -39,7 +39,6 @@ def refuse_threads(stack: ExitStack, *servers: Server) -> None:
 def test_a_peer_with_a_host_name_is_dialled_again(program: list[str], tmp_path: Path) -> None:
     with ExitStack() as stack:
         named = NodeWithPeer(program, stack, tmp_path, 0, "localhost")
-        named.listener.listen()
         named.node.start()
         control, _ = named.pair()
         refuse_threads(stack, named.node)
