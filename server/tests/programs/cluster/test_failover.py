@@ -6,6 +6,7 @@ import resource
 import signal
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -118,10 +119,12 @@ def test_a_full_disk_gives_up_the_lead_and_loses_nothing(cluster: Cluster) -> No
         limit = store.DEFAULT_SIZES.first - 4_096
         resource.prlimit(process.pid, resource.RLIMIT_FSIZE, (limit, resource.RLIM_INFINITY))
         give_up_s = time.monotonic() + WAIT_S
-        keys = [f"{'k' * 100}{number}" for number in range(200)]
-        while "disk_full" not in cluster.nodes[leader].log:
-            assert time.monotonic() < give_up_s, "the disk is full"
-            client.acquire_set(keys[:16]).release()
+        # Concurrent callers share their syncs, so even a slow disk fills in time.
+        sets = [[f"{'k' * 100}{caller}/{key}" for key in range(16)] for caller in range(64)]
+        with ThreadPoolExecutor(len(sets)) as pool:
+            while "disk_full" not in cluster.nodes[leader].log:
+                assert time.monotonic() < give_up_s, "the disk is full"
+                list(pool.map(lambda keys: client.acquire_set(keys).release(), sets))
         assert cluster.leader() != leader
         assert client.acquire("key").token > held.token
         resource.prlimit(
