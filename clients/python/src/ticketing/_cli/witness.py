@@ -10,6 +10,7 @@ import os
 import select
 import signal
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -25,6 +26,9 @@ _MARK = signal.SIGURG
 _REPORT_STOP, _RESUMED, _LEAVE = 40, 41, 42
 _LEAVE_S = 1.0
 """How many seconds to wait for the last reports."""
+_JOB_CONTROL = (signal.SIGTSTP, signal.SIGTTOU)
+_SETTLE_S = _LEAVE_S / 2
+"""How many seconds to wait for a shell that is setting its handlers."""
 
 
 class Witness:
@@ -118,10 +122,16 @@ def _report(channel: Channel) -> None:
 
 def _is_interactive_shell(pid: int) -> bool:
     """Return whether a process has begun to ignore the signals that job control needs ignored."""
-    with suppress(OSError, IndexError):
-        ignored = int(stat_of(pid)[30])
-        return all(
-            ignored >> (number - 1) & 1 and signal.getsignal(number) is not signal.SIG_IGN
-            for number in (signal.SIGTSTP, signal.SIGTTOU)
-        )
+    if any(signal.getsignal(number) is signal.SIG_IGN for number in _JOB_CONTROL):
+        return False
+    both = sum(1 << (number - 1) for number in _JOB_CONTROL)
+    give_up = time.monotonic() + _SETTLE_S
+    with suppress(OSError, ValueError):
+        while True:
+            blocked, ignored, caught = (int(mask) & both for mask in stat_of(pid)[29:32])
+            # After Ctrl-C, readline blocks both, and catches each in turn for a moment.
+            is_setting_handlers = ignored and blocked & caught
+            if not is_setting_handlers or time.monotonic() > give_up:
+                return ignored == both
+            os.sched_yield()  # During a sleep, the shell could read `exit` and be gone.
     return False
