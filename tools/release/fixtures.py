@@ -289,6 +289,17 @@ def pack(folder: Path, into: Path) -> None:
         archive.add(folder, ".", filter=anonymous)
 
 
+def as_json(value: object, indent: str = "") -> str:
+    """Return a value as JSON, with each item of a list on one line."""
+    inner = indent + " "
+    if value and isinstance(value, dict):
+        lines = (f"{inner}{json.dumps(name)}: {as_json(it, inner)}" for name, it in value.items())
+        return "{\n" + ",\n".join(lines) + f"\n{indent}}}"
+    if value and isinstance(value, list):
+        return "[\n" + ",\n".join(inner + json.dumps(row) for row in value) + f"\n{indent}]"
+    return json.dumps(value)
+
+
 def main(work: Path, commit: str, program: str = "") -> None:
     """Write a release's fixtures, using `work` for the servers' directories."""
     fixtures = FIXTURES / (f"{commit}-ticketingd" if program else commit)
@@ -330,7 +341,7 @@ def main(work: Path, commit: str, program: str = "") -> None:
     if commit not in WITHOUT_CONFLICT:
         expected["conflict"] = conflict(commit, work / "cluster", work / "conflict", settings)
         pack(work / "conflict", fixtures)
-    (fixtures / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
+    (fixtures / "expected.json").write_text(as_json(expected) + "\n")
 
 
 if __name__ == "__main__":
