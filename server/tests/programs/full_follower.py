@@ -13,7 +13,7 @@ from tests.programs.admin_tool import give_lead
 from tests.programs.durable_servers import FILLER
 from tests.programs.flood import flooder
 from tests.programs.servers import ADMIN, Cluster
-from tests.programs.small_disks import small_disk
+from tools.testing.small_disks import small_disk
 
 
 @contextmanager

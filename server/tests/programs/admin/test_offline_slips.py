@@ -17,7 +17,7 @@ from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE
 from tests.programs.admin.stored import BACKUP, files, state_of, unpack
 from tests.programs.admin_tool import Tool
 from tests.programs.refusals import strace
-from tests.programs.small_disks import small_disk
+from tools.testing.small_disks import small_disk
 
 NODE = "0985f19c/cluster/1"
 SNAPSHOT = f"snapshot-{9:020}-0123abcd"

@@ -28,7 +28,7 @@ from tests.programs.flood import acquire, cancel, flooder, long_keys
 from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import injected
 from tests.programs.servers import ADMIN, Cluster, Server, gauge, released_server, run, state
-from tests.programs.small_disks import MIB, directory_bound, small_disk
+from tools.testing.small_disks import MIB, directory_bound, small_disk
 
 pytestmark = pytest.mark.slow
 

@@ -20,8 +20,8 @@ from tests.programs.durable_servers import durable
 from tests.programs.flood import flooder, frame
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import Cluster, gauge
-from tests.programs.small_disks import MIB, directory_bound, small_disk
 from tools.builds.environments import ROOT
+from tools.testing.small_disks import MIB, directory_bound, small_disk
 
 pytestmark = [pytest.mark.slow, only_ticketingd("The Python server is too slow for this load.")]
 
