@@ -34,6 +34,7 @@ require_relative 'ticketing/core/silence'
 require_relative 'ticketing/core/waits'
 require_relative 'ticketing/threads'
 require_relative 'ticketing/unwinding'
+require_relative 'ticketing/exit_waits'
 require_relative 'ticketing/log'
 require_relative 'ticketing/hook'
 require_relative 'ticketing/setting_file'
@@ -98,12 +99,6 @@ module Ticketing
   # @return [Client, Object]
   def self.connect(url = nil, **options)
     client = Client.new(Options.new(url, **options))
-    return client unless block_given?
-
-    begin
-      yield client
-    ensure
-      client.close
-    end
+    client.send(:start, keep: !block_given?) { block_given? ? yield(client) : client }
   end
 end

@@ -1,7 +1,6 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
-require 'open3'
 
 module Ticketing
   # REQ-SHUT-EXIT REQ-SHUT-EXITONLY: tests what a program leaves behind when it ends.
@@ -34,6 +33,13 @@ module Ticketing
       ready.pop
     RUBY
 
+    # Holds keys in nested blocks. At a second for each key, the exit would outlast the test's patience.
+    NESTED = <<~RUBY.freeze
+      def hold(client, key, count = #{(2 * TestServer::PATIENCE_S).ceil}, &last)
+        client.acquire("\#{key}-\#{count}", lease: 3600) { |ticket| count == 1 ? yield(ticket) : hold(client, key, count - 1, &last) }
+      end
+    RUBY
+
     # Runs a program that prints a token, and yields its input, its output, its process id and the token.
     # Returns the rest of its output.
     def run_program(text, options = '', url: TestServer.shared.url, first: '')
@@ -60,6 +66,43 @@ module Ticketing
     def test_sigterm_ends_a_worker_loop_and_frees_its_key
       assert_empty(run_program("#{WORKER}sleep") { |_, _, pid| Process.kill(:TERM, pid) })
       assert free?
+    end
+
+    def test_a_signal_at_any_step_of_starting_a_client_ends_the_program
+      assert_exits_after_every_step('start')
+    end
+
+    def test_a_signal_during_the_exit_does_not_stop_the_release
+      run_program(CLEANING_WORKER) do |_, output, pid|
+        assert_equal("cleaning up\n", with_timeout { output.gets })
+        Process.kill(:TERM, pid)
+        with_timeout { output.read }
+      end
+      assert free?
+    end
+
+    # Runs a program with nested blocks, and takes its server away. Returns the rest of its output.
+    def run_without_a_server(text)
+      server = TestServer.new
+      run_program("#{NESTED}begin; #{text}; ensure; puts 'unwound'; end", url: server.url) do |_, _, pid|
+        server = server.kill && nil
+        yield pid if block_given?
+      end
+    ensure
+      server&.kill
+    end
+
+    def test_exit_waits_once_for_all_blocks
+      assert_includes run_without_a_server('hold(client, key) { puts _1.token; $stdin.gets; exit }'), 'unwound'
+    end
+
+    def test_sigterm_waits_once_for_all_blocks_of_each_thread
+      program = <<~RUBY
+        ready = Queue.new
+        Thread.new { hold(client, 'worker') { ready << true; sleep } }
+        hold(client, key) { ready.pop; puts _1.token; sleep }
+      RUBY
+      assert_includes run_without_a_server(program) { |pid| Process.kill(:TERM, pid) }, 'unwound'
     end
 
     def test_a_ticket_outside_a_block_is_released_silently

@@ -5,6 +5,7 @@ require 'minitest/autorun'
 require 'json'
 require 'logger'
 require 'net/http'
+require 'open3'
 require 'timeout'
 require 'tmpdir'
 require 'ticketing'
@@ -117,6 +118,14 @@ module Connecting
 
   def with_timeout(&block)
     Timeout.timeout(TestServer::PATIENCE_S, &block)
+  end
+
+  # Checks one of the programs in interrupted_program.rb.
+  def assert_exits_after_every_step(program)
+    output, = Open3.capture2e(RbConfig.ruby, '--disable-gems', '-I', File.expand_path('../lib', __dir__),
+                              File.expand_path('interrupted_program.rb', __dir__), TestServer.shared.url, name, program,
+                              TestServer::PATIENCE_S.to_s)
+    assert_match(/\A\d{2,}\n\z/, output)
   end
 
   # Releases a ticket through another client. With `wait`, returns once the holder knows.

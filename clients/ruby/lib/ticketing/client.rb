@@ -19,17 +19,8 @@ module Ticketing
       @options = options
       @fiber_storage = Fiber.current.storage || {} if options.lazy && Fiber.method_defined?(:storage)
       @driver_lock = Mutex.new
+      @exit_waits = ExitWaits.new
       @driver = new_driver
-      opened = options.lazy
-      return if opened
-
-      @driver.call do |core, call, now_ns|
-        core.open(call, now_ns)
-        nil
-      end
-      opened = true
-    ensure
-      close if @driver && !opened
     end
 
     # Waits for a key and returns its ticket. If a block is given, yields the ticket, releases it
@@ -116,10 +107,9 @@ module Ticketing
     # @return [void]
     def close
       @closed = true
-      return @driver.close_inherited unless @driver.same_process?
-
-      @driver.call_or_post { |core, call, now_ns| core.close(call, now_ns) }
-      @driver.join
+      driver = @driver
+      driver.call_or_post { |core, call, now_ns| core.close(call, now_ns) }
+      driver.same_process? ? driver.join : driver.close_inherited
       nil
     end
 
@@ -148,6 +138,36 @@ module Ticketing
 
     private
 
+    # Starts the client's thread, connects unless the client is lazy, and returns the block's value.
+    # Closes the client afterwards, unless all went well and the caller will `keep` it.
+    def start(keep:)
+      @driver.start
+      begin
+        open_connection unless @options.lazy
+        value = yield
+        settled = keep
+        value
+      ensure
+        close unless settled
+        settled = true
+      end
+    ensure
+      close_soon unless settled # An interrupt came before the inner `ensure`, or cut it short.
+    end
+
+    def open_connection
+      @driver.call do |core, call, now_ns|
+        core.open(call, now_ns)
+        nil
+      end
+    end
+
+    # Closes the client without waiting.
+    def close_soon
+      @closed = true
+      @driver.post { |core, now_ns| core.close(nil, now_ns) } if @driver.same_process?
+    end
+
     def acquire_key(key, how, body, call = Call.new)
       sent = [Arguments.wire_key(key, @options.key_prefix)]
       shown = [key.frozen? ? key : -key]
@@ -168,7 +188,8 @@ module Ticketing
           raise ClosedError, 'the client is closed' if @closed
 
           @driver.close_inherited unless @driver.same_process?
-          @driver = with_original_storage { new_driver(successor: true) }
+          @driver = with_original_storage { new_driver(successor: true).tap(&:start) }
+          close_soon if @closed # A `close` in the meantime saw only the old driver.
         end
       end
       @driver
@@ -185,8 +206,10 @@ module Ticketing
     def hold(body, call = Call.new, &start)
       driver = self.driver
       call.may_queue = true
-      return driver.call(call, &start) unless body
+      body ? hold_during(body, driver, call, &start) : driver.call(call, &start)
+    end
 
+    def hold_during(body, driver, call, &start)
       begin
         ticket = driver.call(call, &start)
         value = body.call(ticket)
@@ -197,7 +220,14 @@ module Ticketing
         raise
       ensure
         clean_up_early_exit(driver, call, e, body) unless done
+        done = true
       end
+    ensure
+      driver.abandon(call) if !done && cleans_up?(driver) # An interrupt has cut the inner `ensure` short.
+    end
+
+    def cleans_up?(driver)
+      driver.same_process? && (@options.release_on_close || !Threads.exiting?)
     end
 
     # Releases the ticket of a block that has ended. Returns the error if the ticket was lost. Other
@@ -216,14 +246,16 @@ module Ticketing
     # Cleans up if the caller's block exits early or the call is interrupted. Releases any ticket
     # that was acquired and waits briefly for the reply, because the program may be about to exit.
     def clean_up_early_exit(driver, call, error, body)
-      return if !driver.same_process? || (Threads.exiting? && !@options.release_on_close)
+      return unless cleans_up?(driver)
 
       driver.abandon(call)
       return unless (held = call.request&.ticket)
 
-      driver.call do |core, waiting, now_ns|
-        core.release_soon(held, waiting, now_ns)
-        nil
+      @exit_waits.wait(error) do |wait_ns|
+        driver.call do |core, waiting, now_ns|
+          core.release_soon(held, waiting, wait_ns, now_ns)
+          nil
+        end
       end
     rescue Error => e
       raise if e.is_a?(LostError) && !error && !Unwinding.interrupted?(body)

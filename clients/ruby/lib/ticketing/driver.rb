@@ -39,9 +39,13 @@ module Ticketing
       @sleeps = 0
       @wake_reader, @wake_writer = IO.pipe
       @readers = [@wake_reader]
+    end
+
+    # Starts the thread. It is a separate step so that an interrupted caller has a driver to close:
+    # `Thread.handle_interrupt` defers neither Ctrl-C nor the exception of a trap.
+    def start
       # The thread can be interrupted only while it sleeps, so the core is intact afterwards.
       @thread = Thread.handle_interrupt(DEFERRED) { Thread.new { run } }
-      @thread.name = NAME
     end
 
     def same_process?
@@ -83,10 +87,12 @@ module Ticketing
     end
 
     # Like {#call}, for work that must go ahead and may be started twice. If the caller is interrupted
-    # or must not wait, the block receives nil instead of a call.
+    # or must not wait, the block receives nil instead of a call. Does nothing in a forked child.
+    #
+    # Ruby looks for interrupts whenever a method returns, so a caller must call no method before this one.
     def call_or_post
       started = false
-      return if Threads.io_thread?
+      return if Threads.io_thread? || !same_process?
 
       call do |core, waiting, now_ns|
         started = true
@@ -94,7 +100,7 @@ module Ticketing
         nil
       end
     ensure
-      post { |core, now_ns| yield core, nil, now_ns } unless started
+      post { |core, now_ns| yield core, nil, now_ns } if !started && same_process?
     end
 
     # Abandons a call. If the call has acquired a ticket, or acquires one later, the ticket is
@@ -163,6 +169,7 @@ module Ticketing
     end
 
     def run
+      Thread.current.name = NAME # An exit waits for every thread without this name.
       Threads.mark_io_thread
       run_loop
       reason = 'the client is closed'
@@ -232,7 +239,8 @@ module Ticketing
         seconds = 0 if stream.pending?
         writers = [*writers, stream.socket] unless stream.unsent.empty?
       end
-      readable, = Thread.handle_interrupt(IMMEDIATE) { IO.select(@readers, writers, nil, seconds) }
+      # A signal during the exit makes Ruby kill all threads again, but the releases are still due.
+      readable, = Thread.handle_interrupt(@exiting ? DEFERRED : IMMEDIATE) { IO.select(@readers, writers, nil, seconds) }
       @wake_reader.read_nonblock(WAKES_MAX, exception: false) if readable&.include?(@wake_reader)
     ensure
       @sleep = nil

@@ -109,8 +109,8 @@ module Ticketing
     #   release
     # @return [void]
     def release
-      check_same_process
       @driver.call_or_post { |core, call, now_ns| core.tickets.release(@held, call, now_ns) }
+      check_same_process
       ObjectSpace.undefine_finalizer(self) unless frozen? # Cheaper than running it.
       nil
     end

@@ -18,12 +18,16 @@ module Ticketing
     # Ruby doesn't tell `ensure` about a `throw`. It needs a `catch` further up, and it is the only
     # way out of a block that contains no `return` or `break`.
     def interrupted?(block)
-      return true if Thread.current.status == 'aborting'
+      return true if killed?
 
       catches = caller_locations.select { |frame| frame.base_label == 'catch' }
       return false if catches.empty?
 
       catches.any? { |frame| frame.path&.end_with?('/timeout.rb') } || !jumps?(block)
+    end
+
+    def killed?
+      Thread.current.status == 'aborting'
     end
 
     def jumps?(block)

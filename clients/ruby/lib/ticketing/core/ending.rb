@@ -23,10 +23,10 @@ module Ticketing
       end
     end
 
-    # Releases a ticket and completes the call within a second, even if the server does not reply.
-    def release_soon(ticket, call, now_ns)
+    # Releases a ticket and completes the call within `wait_ns`, even if the server does not reply.
+    def release_soon(ticket, call, wait_ns, now_ns)
       @tickets.release(ticket, call, now_ns)
-      @deadlines.set(ReleaseTimeout.new(call, ticket), now_ns + (CLIENT_RELEASE_BOUND_MS_MIN * NS_PER_MS))
+      @deadlines.set(ReleaseTimeout.new(call, ticket), now_ns + wait_ns)
     end
 
     # Shuts down immediately, because the client's thread is about to exit.
