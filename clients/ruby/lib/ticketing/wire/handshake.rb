@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-require 'digest'
+require 'digest/sha2' # Otherwise it is loaded on first use, which isn't thread-safe.
 require 'openssl'
 
 module Ticketing
