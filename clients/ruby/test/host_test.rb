@@ -145,6 +145,29 @@ module Ticketing
       end
     end
 
+    # REQ-HOST-STALL: a release that was written to the dead connection would be resent, and `not_held`
+    # would then count as success.
+    def test_a_release_after_a_stall_finds_the_loss_although_the_connection_has_ended
+      TestProxy.open do |proxy|
+        Ticketing.connect("ticketing://127.0.0.1:#{proxy.port}", logger: @logger) do |client|
+          ticket = client.acquire(name, lease: 3600)
+          driver = client.send(:driver)
+          stalled, gate = Array.new(2) { Thread::Queue.new }
+          driver.post { (stalled << true) && gate.pop }
+          stalled.pop
+          proxy.cut
+          assert driver.instance_variable_get(:@readers).last.wait_readable(TestServer::PATIENCE_S)
+          connect { |other| other.adopt("#{ticket.token}:#{name}").release }
+          releasing = Thread.new { assert_raises(LostError) { ticket.release } }
+          TestServer.eventually('the release is queued') { !driver.instance_variable_get(:@inbox).empty? }
+          gate.close
+          assert_equal :not_held, releasing.value.reason
+        ensure
+          gate&.close
+        end
+      end
+    end
+
     def test_infinity_means_no_limit
       endless = Float::INFINITY
       assert_equal Constants::WAIT_MS_FOREVER, Arguments.wait_ms(endless)
