@@ -66,6 +66,7 @@ type connection struct {
 	wake        chan struct{}
 	hasReceived bool
 	hello       []byte // What a scout has yet to write.
+	wroteNs     int64  // When the writer last took the core's output.
 	// caughtUp is the handshake state whose timeout has already waited for input to be read.
 	caughtUp linkState
 }
@@ -319,8 +320,8 @@ func (d *driver) run(c *connection, to place) {
 		return
 	}
 	wanted := false
-	d.do(func(core *core, _ int64) {
-		c.stream = s
+	d.do(func(core *core, nowNs int64) {
+		c.stream, c.wroteNs = s, nowNs
 		if wanted = d.conn == c || d.scout == c; wanted {
 			core.link.secret = secret
 			d.groups.Add(1)
@@ -368,15 +369,8 @@ func (d *driver) write(c *connection) {
 		case <-c.wake:
 		}
 		runtime.Gosched() // Let runnable callers queue first, so that their requests share one write.
-		output = output[:0]
 		d.mu.Lock()
-		if d.conn == c {
-			nowNs := clockNs()
-			output = d.core.requests.appendOutput(output, nowNs)
-			d.arm(nowNs)
-		} else {
-			output, c.hello = c.hello, nil
-		}
+		output = d.appendOutput(output[:0], c)
 		d.mu.Unlock()
 		if _, err := c.stream.Write(output); err != nil {
 			return
@@ -385,6 +379,25 @@ func (d *driver) write(c *connection) {
 			output = nil
 		}
 	}
+}
+
+// appendOutput appends what is due to be written to a connection. The caller must hold mu.
+func (d *driver) appendOutput(output []byte, c *connection) []byte {
+	if d.conn != c {
+		output, c.hello = append(output, c.hello...), nil
+		return output
+	}
+	nowNs := clockNs()
+	// After a pause, the connection's end may be waiting unread. A release that is written then
+	// counts as sent, so the not_held for its resend would hide a loss (REQ-RESEND-RELEASED). The
+	// next call to do wakes the writer again.
+	if nowNs-c.wroteNs >= stallNs && isReadable(c.stream.socket) {
+		return output
+	}
+	c.wroteNs = nowNs
+	output = d.core.requests.appendOutput(output, nowNs)
+	d.arm(nowNs)
+	return output
 }
 
 // reportDisconnect reports a closed connection or a failed connection attempt to the core.

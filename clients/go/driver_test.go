@@ -3,6 +3,8 @@ package ticketing
 import (
 	"io"
 	"net"
+	"runtime"
+	"syscall"
 	"testing"
 	"time"
 
@@ -86,4 +88,23 @@ func TestAStallIsNotBlamedOnTheServer(t *testing.T) {
 			must(t, receive(t, result.done).err)
 		})
 	}
+}
+
+// REQ-RESEND-RELEASED: a release that counted as sent on the old connection would hide the loss.
+func TestAReleaseAfterAStallReportsThatTheServerRestarted(t *testing.T) {
+	slow(t)
+	s := startServer(t, nil)
+	client := s.dial(ReplyTimeout(patience))
+	ticket, err := client.Acquire(testContext(t), keyOf(t), Lease(time.Hour))
+	must(t, err)
+	d, result := client.driver, newCall()
+	d.do(func(c *core, _ int64) {
+		s.end(syscall.SIGKILL)
+		s.startAgain()
+		time.Sleep(time.Duration(stallNs))
+		c.tickets.releaseTicket(ticket.held, result, clockNs())
+		d.appendOutput(nil, d.conn) // The writer runs before the reader.
+	})
+	expect(t, receive(t, result.done).err, ErrLost)
+	runtime.KeepAlive(ticket)
 }

@@ -1,9 +1,12 @@
 using System;
 using System.Collections.Concurrent;
+using System.IO;
 using System.Linq;
+using System.Reflection;
 using System.Threading;
 using System.Threading.Tasks;
 using Ticketing.Core;
+using Ticketing.Driver;
 using Xunit;
 using static Ticketing.Tests.TestServer;
 
@@ -34,6 +37,27 @@ namespace Ticketing.Tests
             {
                 ThreadPool.SetMaxThreads(workers, ports);
             }
+        }
+
+        // REQ-RESEND-RELEASED: a release that counted as sent on the old connection would hide the loss.
+        [Fact(IsSlow = true)]
+        public void AReleaseAfterAStallReportsThatTheServerRestarted()
+        {
+            using var server = new TestServer();
+            using var client = Result(server.ConnectAsync(new ClientOptions { ReplyTimeout = Patience }));
+            var (driver, ticket) = (client.Driver, Result(client.AcquireAsync("restarted", Hour)));
+            var connection = typeof(ClientDriver).GetField("connection", BindingFlags.Instance | BindingFlags.NonPublic)!;
+            var release = driver.Read(_ => // The lock stops all of the client's threads.
+            {
+                server.Kill();
+                server.Restart();
+                Thread.Sleep(Unit);
+                var started = ticket.ReleaseAsync();
+                driver.TakeOutput((Connection)connection.GetValue(driver)!, Stream.Null); // The writer runs before the reader.
+                return started;
+            });
+            Finish(release);
+            Assert.Equal(ErrorKind.Lost, (release.Exception?.InnerException as TicketingException)?.Kind);
         }
 
         // REQ-HOST-APART

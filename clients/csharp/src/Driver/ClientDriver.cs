@@ -378,6 +378,12 @@ namespace Ticketing.Driver
                 if (connection == to)
                 {
                     var nowNs = Clock.NowNs();
+                    // After a pause, the connection's end may be waiting unread. A release that is written then
+                    // counts as sent, so the not_held for its resend would hide a loss (REQ-RESEND-RELEASED).
+                    // The next call to Do wakes the writer again.
+                    if (nowNs - to.WroteNs >= StallNs && to.IsReadable())
+                        return;
+                    to.WroteNs = nowNs;
                     core.WriteOutput(output, nowNs);
                     Arm(nowNs);
                 }

@@ -36,6 +36,22 @@ namespace Ticketing.Driver
         /// <summary>What a scout has yet to write. The driver's lock guards it.</summary>
         internal byte[]? Hello { get; set; }
 
+        /// <summary>When the writer last took the core's output. The driver's lock guards it.</summary>
+        internal long WroteNs { get; set; } = Clock.NowNs();
+
+        /// <summary>Returns whether the socket has unread input or has ended, without blocking.</summary>
+        internal bool IsReadable()
+        {
+            try
+            {
+                return socket!.Poll(0, SelectMode.SelectRead);
+            }
+            catch (Exception problem) when (problem is SocketException || problem is ObjectDisposedException)
+            {
+                return false; // The reader reports a broken socket.
+            }
+        }
+
         /// <summary>Starts to connect. The task completes when the socket is closed.</summary>
         internal Task Start()
         {
