@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -15,12 +16,13 @@ import (
 // Keep a reference to the ticket for as long as you need the lock, ideally by deferring
 // [Ticket.Release]. If a ticket becomes unreachable (no live variable refers to it), the client
 // stops renewing it and logs a warning. The ticket then expires at the end of its lease. Keep the
-// pointer, because a copy of the struct doesn't count as a reference.
+// pointer, because a copy of the struct doesn't count as a reference; go vet reports a copy.
 //
 // A ticket is lost if its lease expires before it is extended (because the program stalled or no
 // server was reachable), or if an operator or another client releases it. A paused process can't
 // detect the loss in time; use the fencing token to guard against this.
 type Ticket struct {
+	_       [0]sync.Mutex // Makes go vet report a copy, and takes no space.
 	driver  *driver
 	held    *heldTicket
 	cleanup runtime.Cleanup
