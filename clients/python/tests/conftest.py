@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
+import waiting
 from ticketing._host import log
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ClusterProcesses, ServerThread
-from waiting import assert_empty
 
 from tools.builds.ticketingd_build import ticketingd_path
 from tools.builds.versions import lacks
@@ -37,12 +39,18 @@ def _own_log_sink(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log, "sink", log.sink)
 
 
+@pytest.fixture(params=["asyncio", "uvloop"])
+def run(request: pytest.FixtureRequest) -> Callable[..., Any]:
+    """`waiting.run` for a test that runs once on each event loop."""
+    return partial(waiting.run, loop_factory=pytest.importorskip(request.param).new_event_loop)
+
+
 @pytest.fixture(scope="module")
 def server() -> Iterator[ServerThread]:
     """A module-scoped server. Tests must not leave any tickets or waiters on it."""
     with ServerThread() as running:
         yield running
-        assert_empty(running)
+        waiting.assert_empty(running)
 
 
 @pytest.fixture(params=["ticketing-server", "ticketingd"])

@@ -1,4 +1,4 @@
-"""Tests cancelled calls of the asyncio client against the real server."""
+"""Tests cancelled calls of the asyncio client against the real server, on each event loop."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import ticketing
 from ticketing_server.testing import ServerThread
-from waiting import assert_empty, run
+from waiting import LONG, assert_empty
 
 
 class CancelledAt:
@@ -64,7 +64,7 @@ async def scenario(client: ticketing.Client) -> None:
 
 @pytest.mark.parametrize("early", [True, False], ids=["before the result", "with the result"])
 def test_cancelling_at_any_await_leaks_no_ticket_or_waiter(
-    server: ServerThread, early: bool
+    server: ServerThread, run, early: bool
 ) -> None:
     """REQ-STOP-CLEAN REQ-STOP-READ REQ-STOP-OWN: cancellation is safe at every `await`.
 
@@ -106,7 +106,7 @@ def release_handed_over(server: ServerThread, client: ticketing.Client) -> None:
                     pass  # It has just been released automatically.
 
 
-def test_cancelling_while_connecting_leaks_nothing(server: ServerThread) -> None:
+def test_cancelling_while_connecting_leaks_nothing(server: ServerThread, run) -> None:
     """REQ-STOP-CLEAN: a task can safely be cancelled while its client is connecting."""
 
     async def main() -> None:
@@ -123,7 +123,39 @@ def test_cancelling_while_connecting_leaks_nothing(server: ServerThread) -> None
     assert_empty(server)
 
 
-def test_cancelling_as_the_grant_arrives_leaks_no_ticket(server: ServerThread) -> None:
+def test_cancelling_as_the_loop_takes_the_socket_leaks_nothing(
+    server: ServerThread, run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """REQ-STOP-CLEAN REQ-SHUT-BOUND: uvloop doesn't report the end of such a connection."""
+
+    async def cancel_after(turns: int) -> None:
+        loop, connected, sockets = asyncio.get_running_loop(), asyncio.Event(), []
+
+        async def sock_connect(sock, address) -> None:
+            await type(loop).sock_connect(loop, sock, address)
+            sockets.append(sock)
+            connected.set()
+            for _ in range(4):  # lets a cancellation arrive before the next step, too
+                await asyncio.sleep(0)
+
+        monkeypatch.setattr(loop, "sock_connect", sock_connect)
+        client = ticketing.connect(server.url)
+        opening = asyncio.ensure_future(client)
+        await connected.wait()
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        opening.cancel()
+        await asyncio.wait([opening], timeout=LONG)
+        assert opening.done(), f"the call hangs if it is cancelled after {turns} turns"
+        await client.close()
+        assert {sock.fileno() for sock in sockets} == {-1}
+
+    for turns in range(10):
+        run(cancel_after, turns)
+    assert_empty(server)
+
+
+def test_cancelling_as_the_grant_arrives_leaks_no_ticket(server: ServerThread, run) -> None:
     """REQ-STOP-READ: no ticket leaks if a call is cancelled just as its key is granted.
 
     The test runs this race a thousand times.
@@ -140,7 +172,7 @@ def test_cancelling_as_the_grant_arrives_leaks_no_ticket(server: ServerThread) -
     assert_empty(server)
 
 
-def test_cancelling_while_the_grant_is_in_flight_leaks_no_ticket(server: ServerThread) -> None:
+def test_cancelling_while_the_grant_is_in_flight_leaks_no_ticket(server: ServerThread, run) -> None:
     """REQ-STOP-CLEAN: cancelling a waiting call doesn't leak a ticket.
 
     The test cancels the call just as the current holder releases the key.

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 import ticketing
 from ticketing_server.testing import ServerThread
-from waiting import LONG, assert_empty, run
+from waiting import LONG, assert_empty
 
 
 async def sleep_holding(client: ticketing.Client, *keys: str) -> None:
@@ -34,7 +34,7 @@ async def hold_on_until_lost(
             raise error
 
 
-def test_loss_cancels_the_body_and_is_reported(server: ServerThread) -> None:
+def test_loss_cancels_the_body_and_is_reported(server: ServerThread, run) -> None:
     """Losing a ticket cancels its `async with` block and raises LostError.
 
     Covers REQ-SCOPE-CANCELBODY, REQ-SCOPE-REPORT and REQ-LOST-EXPIRED.
@@ -56,7 +56,7 @@ def test_loss_cancels_the_body_and_is_reported(server: ServerThread) -> None:
     assert_empty(server)
 
 
-def test_loss_never_masks_the_bodys_error(server: ServerThread) -> None:
+def test_loss_never_masks_the_bodys_error(server: ServerThread, run) -> None:
     """REQ-SCOPE-NOMASK: LostError never hides an exception raised in a `with` block."""
 
     async def main() -> None:
@@ -68,7 +68,7 @@ def test_loss_never_masks_the_bodys_error(server: ServerThread) -> None:
     assert_empty(server)
 
 
-def test_a_block_that_ignores_the_loss_still_raises_lost_error(server: ServerThread) -> None:
+def test_a_block_that_ignores_the_loss_still_raises_lost_error(server: ServerThread, run) -> None:
     """REQ-SCOPE-REPORT: LostError is raised even if the program suppresses cancellation.
 
     Losing the ticket cancels the `async with` block. If the block carries on regardless, the error
@@ -84,7 +84,7 @@ def test_a_block_that_ignores_the_loss_still_raises_lost_error(server: ServerThr
     assert_empty(server)
 
 
-def test_outer_cancellation_stays_a_cancellation(server: ServerThread) -> None:
+def test_outer_cancellation_stays_a_cancellation(server: ServerThread, run) -> None:
     """REQ-STOP-OWN REQ-SCOPE-UNTIED: an external cancellation propagates unchanged.
 
     The `async with` block still releases its ticket.
@@ -102,7 +102,7 @@ def test_outer_cancellation_stays_a_cancellation(server: ServerThread) -> None:
     assert_empty(server)
 
 
-def test_wait_lost_returns_the_reason_or_none_after_a_release(server: ServerThread) -> None:
+def test_wait_lost_returns_the_reason_or_none_after_a_release(server: ServerThread, run) -> None:
     """REQ-LOST-DROP REQ-LOST-ONCE: `wait_lost` returns the reason a ticket was lost.
 
     It returns None if the ticket was released normally.

@@ -18,14 +18,19 @@ LONG = 30 * UNIT
 busy."""
 
 
-def run(main: Callable[..., Coroutine[Any, Any, Any]], *args: Any) -> Any:
+def run(
+    main: Callable[..., Coroutine[Any, Any, Any]],
+    *args: Any,
+    loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None,
+) -> Any:
     """Run a test's coroutine with a timeout."""
 
     async def bounded() -> Any:
         async with asyncio.timeout(4 * LONG):
             return await main(*args)
 
-    return asyncio.run(bounded())
+    with asyncio.Runner(loop_factory=loop_factory) as runner:
+        return runner.run(bounded())
 
 
 def assert_empty(server: ServerThread) -> None:

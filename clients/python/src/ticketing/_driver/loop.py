@@ -14,6 +14,7 @@ import weakref
 from collections.abc import AsyncGenerator, Callable
 from contextlib import suppress
 from contextvars import Context
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from ticketing._clock import now_ns
@@ -32,7 +33,7 @@ from ticketing._core.settings import CoreSettings
 from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
 from ticketing._driver.hook import call_hook
 from ticketing._host.log import log
-from ticketing._transport.connection import Connection
+from ticketing._transport.connection import QUIET_NS, Connection
 from ticketing._transport.sockets import READ_BYTES, new_socket
 from ticketing._wire import constants_gen as c
 from ticketing.errors import ClosedError, caused_by
@@ -68,10 +69,12 @@ class LoopConnection(Connection, asyncio.BufferedProtocol):
         # Reuse one read buffer. Otherwise asyncio allocates 256 KiB per read, which costs three
         # system calls.
         self._buffer = memoryview(bytearray(READ_BYTES))
+        self.is_closing: Callable[[], bool] = lambda: False
         self.paused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)  # uvloop's class isn't a subclass
+        self.is_closing = self.transport.is_closing
         self._write(b"")
         if self.session is None:
             self.write = self.transport.write
@@ -159,6 +162,7 @@ class LoopDriver(Driver):
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         """The connections' sockets, which a forked child has to close."""
         self._flush_handle: asyncio.Handle | None = None
+        self._wrote_ns = 0
         self._timer: asyncio.TimerHandle | None = None
         self._waiters: set[asyncio.Future[Any]] = set()
         self._close_waiters: list[asyncio.Future[None]] = []
@@ -358,20 +362,37 @@ class LoopDriver(Driver):
 
     def _read_sockets(self) -> None:
         # A busy loop reads a pong one step late, and the next ping could miss the idle timeout.
-        may_share = self._is_stalling and self._loop_shares
         for connection in list(self._connections.values()):
-            is_shared = may_share and connection.transport and not connection.transport.is_closing()
-            if (is_shared or not connection.is_owned_by_loop) and connection.serial in self._wanted:
-                connection.read_now()
+            if self._is_stalling or not connection.is_owned_by_loop:
+                self._read(connection)
+
+    def _read(self, connection: LoopConnection) -> bool:
+        """Read once without waiting for the event loop. Return False if that isn't possible."""
+        is_shared = (
+            self._loop_shares
+            and connection.transport
+            and not connection.is_closing()
+            and connection.socket.fileno() >= 0  # a subclass of the loop may take the descriptor
+        )
+        if (is_shared or not connection.is_owned_by_loop) and connection.serial in self._wanted:
+            connection.read_now()
+            return True
+        return False
 
     def _flush(self) -> None:
         self._flush_handle = None
         try:
             connection = self._connections.get(self.core.serial)
-            # Otherwise the output is sent as soon as the connection accepts it.
-            is_writable = connection is not None and not connection.paused and self.in_its_process
-            if connection and is_writable and (data := self.core.take_output(now_ns())):
-                connection.write(data)
+            # Otherwise the output is sent as soon as a connection accepts it.
+            if connection is not None and not connection.paused and self.in_its_process:
+                now = now_ns()
+                if now - self._wrote_ns > QUIET_NS:
+                    connection.read_backlog(partial(self._read, connection))
+                    now = now_ns()
+                self._wrote_ns = now
+                # The loop reports the end of a connection one turn after it has read it.
+                if not connection.is_closing() and (data := self.core.take_output(now)):
+                    connection.write(data)
             self._arm_timer()
         except Exception as error:
             self.crash(error)
@@ -401,8 +422,8 @@ class LoopDriver(Driver):
             connection.is_owned_by_loop = True
             await self.loop.create_connection(lambda: connection, sock=sock)
         except BaseException:
-            if connection.transport is None:
-                del self._connections[effect.serial]
+            # uvloop never calls `connection_lost` after a cancelled `create_connection`.
+            self._connections.pop(effect.serial, None)
             sock.close()
             raise
 

@@ -19,7 +19,7 @@ from ticketing._driver.base import LONGEST_SLEEP_NS, Driver
 from ticketing._driver.hook import HookThread, call_hook
 from ticketing._host.log import log
 from ticketing._host.threads import HAS_EVENTFD, READABLE, WRITABLE, Waker, native
-from ticketing._transport.connection import Connection
+from ticketing._transport.connection import QUIET_NS, Connection
 from ticketing._transport.sockets import new_socket
 
 if TYPE_CHECKING:
@@ -39,6 +39,7 @@ class ThreadDriver(Driver):
         """The client's connection and a scout's, by serial number."""
         self._waker: Waker | None = Waker()
         self._is_asleep = False
+        self._wrote_ns = 0
         self.wakers = [Waker()] if HAS_EVENTFD else []
         """The callers' waker, unless one has borrowed it. One each would use up descriptors."""
         self._on_event = on_event
@@ -98,7 +99,13 @@ class ThreadDriver(Driver):
         if core.has_output():
             connection = self.connections.get(core.serial)
             if connection and not connection.unsent and self.in_its_process:
-                self._send(connection, core.take_output(now_ns()))
+                now = now_ns()
+                if now - self._wrote_ns > QUIET_NS:
+                    connection.read_backlog(partial(self._read, connection))
+                    now = now_ns()
+                self._wrote_ns = now
+                if output := core.take_output(now):  # there is none if the connection has ended
+                    self._send(connection, output)
         if self.on_delivered and not core.has_pending_cleanup:
             while self.on_delivered:
                 self.on_delivered.pop()()
@@ -130,7 +137,12 @@ class ThreadDriver(Driver):
     def _read_sockets(self) -> None:
         for connection in list(self.connections.values()):
             if connection.is_connected:
-                self._serve(connection, READABLE)
+                self._read(connection)
+
+    def _read(self, connection: Connection) -> bool:
+        """Read once, and return whether the connection is still open."""
+        self._serve(connection, READABLE)
+        return connection.serial in self.connections
 
     def _serve(self, connection: Connection, events: int) -> None:
         try:

@@ -4,13 +4,22 @@ from __future__ import annotations
 
 import _socket
 import os
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from ticketing._core.deadlines import NS_PER_MS
 from ticketing._transport.sockets import READ_BYTES
 
 if TYPE_CHECKING:
     from ticketing._tls import Session
 
+QUIET_NS = 10 * NS_PER_MS
+"""After this long without a write, a driver reads the connection's backlog before it writes.
+
+The connection may have ended during a stall. A release that was written to it would count as sent,
+and `not_held` in reply to the second copy would then hide the loss of the ticket."""
+
+_BACKLOG_READS_MAX = 32
 _NO_SIGPIPE = getattr(_socket, "MSG_NOSIGNAL", 0)
 
 
@@ -26,6 +35,7 @@ class Connection:
         self.has_received = False
         self.is_ended = False
         """Whether the server has ended the stream, with TCP's FIN or TLS's `close_notify`."""
+        self._has_backlog = False
         self.unsent = b""
         self.events = 0
         """The events that the driver polls for."""
@@ -57,9 +67,20 @@ class Connection:
         try:
             data = self.socket.recv(READ_BYTES)
         except BlockingIOError:
+            self._has_backlog = False
             return b""
         self.is_ended = not data
         return self.decrypt(data) if data and self.session is not None else data
+
+    def read_backlog(self, read: Callable[[], bool]) -> None:
+        """Call `read` until the socket is empty, because its end comes after any unread bytes.
+
+        `read` calls `receive` and handles the result. It returns whether the connection is open.
+        """
+        self._has_backlog = True
+        for _ in range(_BACKLOG_READS_MAX):  # a server that never pauses mustn't block the driver
+            if not read() or not self._has_backlog:
+                return
 
     def decrypt(self, data: bytes) -> bytes:
         """Return the plain bytes of a TLS connection, and queue the handshake's next messages."""
