@@ -71,6 +71,22 @@ def test_a_waiting_greenlet_does_not_block_the_others(server: ServerThread, host
     assert run_in(host, program, url) == "timed out []\nTrue 40 20\n"
 
 
+def test_greenlets_that_make_their_first_calls_together_share_one_start(
+    server: ServerThread,
+) -> None:
+    """Starting a thread lets the other greenlets run, and each start takes two descriptors."""
+    program = """
+        started, start = [], ticketing.sync.Runner.start
+        ticketing.sync.Runner.start = lambda runner: (started.append(runner), start(runner))
+        ticketing.sync._START_WAIT_NS *= LONG  # the machine may be busy
+        with ticketing.sync.connect(lazy=True) as client:
+            for job in [spawn(client.ping) for _ in range(50)]:
+                join(job)
+        print(len(started))
+    """
+    assert run_in("gevent", program, server.url) == "1\n"
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("host", ["gevent", "eventlet"])
 def test_a_greenlet_that_never_yields_does_not_delay_renewal(host: str, tmp_path: Path) -> None:

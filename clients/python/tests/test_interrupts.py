@@ -1,4 +1,4 @@
-"""Tests how the blocking client handles an interrupt at any point in a `with` block."""
+"""Tests how the blocking client handles an interrupt at any point in a call or a block."""
 
 from __future__ import annotations
 
@@ -6,21 +6,24 @@ import itertools
 import random
 import signal
 import sys
+import threading
 import time
 import types
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 import pytest
 import ticketing.sync
 from ticketing import _sync_ticket, _ticket_facts
-from ticketing._driver import base, runner, thread
+from ticketing._driver import base, hook, runner, thread
 from ticketing._host import threads
 from ticketing_server.testing import ServerThread
 from waiting import LONG
 
 OWN_FILES = {
     module.__file__
-    for module in (ticketing.sync, _sync_ticket, _ticket_facts, base, runner, thread, threads)
+    for module in (ticketing.sync, _sync_ticket, _ticket_facts, base, hook, runner, thread, threads)
 }
 
 
@@ -39,17 +42,20 @@ def assert_free(client: ticketing.sync.Client, moment: object) -> None:
 class Tracer:
     """A trace function that raises Interrupt on the n-th trace event in the client's code."""
 
-    def __init__(self, interrupt_at: int) -> None:
+    def __init__(self, interrupt_at: int, before: Callable[[], object] = lambda: None) -> None:
         self._left = interrupt_at
+        self._before = before
         self.moment = ""
 
     def __call__(self, frame: types.FrameType, event: str, _arg: object) -> Any:
-        if frame.f_code.co_filename not in OWN_FILES:
+        # Python discards a finalizer's exception.
+        if frame.f_code.co_filename not in OWN_FILES or frame.f_code.co_name == "__del__":
             return None
         frame.f_trace_opcodes = True
         self._left -= 1
         if self._left == 0:
             self.moment = f"{frame.f_code.co_qualname}:{frame.f_lineno} ({event})"
+            self._before()
             raise Interrupt
         return self
 
@@ -82,6 +88,84 @@ def test_an_interrupt_at_any_step_leaves_nothing_behind(server: ServerThread) ->
         while use_and_keep(client, Tracer(steps + 1)):
             steps += 1
     assert steps > 100
+
+
+class Bystander:
+    """Another thread, which calls the client just before the main thread is interrupted."""
+
+    def __init__(self, client: ticketing.sync.Client, pool: ThreadPoolExecutor) -> None:
+        self._client = client
+        self._pool = pool
+        self._waits = threading.Event()
+        self.call: Future[None] | None = None
+
+    def begin(self) -> None:
+        """Start the call, and return when it has to wait for something."""
+        self.call = self._pool.submit(self._ping)
+        assert self._waits.wait(LONG)
+
+    def _ping(self) -> None:
+        def notice(_frame: types.FrameType, event: str, function: Any) -> None:
+            if event == "c_call" and function.__name__ in ("acquire", "poll", "sleep"):
+                self._waits.set()
+
+        sys.setprofile(notice)
+        try:
+            self._client.ping()
+        finally:
+            sys.setprofile(None)
+            self._waits.set()
+
+
+def client_threads() -> set[threading.Thread]:
+    return {one for one in threading.enumerate() if one.name.startswith("ticketing-")}
+
+
+def assert_ended(started: set[threading.Thread]) -> None:
+    for one in started:
+        one.join(LONG)
+        assert not one.is_alive(), one.name
+
+
+@pytest.mark.slow
+def test_an_interrupt_at_any_step_of_a_lazy_clients_first_call_harms_no_other_call(
+    server: ServerThread,
+) -> None:
+    """REQ-STOP-CLEAN REQ-SHUT-ENDS: no key stays held, and no thread outlives the client."""
+    earlier = client_threads()
+    with ThreadPoolExecutor(1) as pool:
+        for step in itertools.count(1):
+            with ticketing.sync.connect(server.url, lease=10 * LONG, lazy=True) as client:
+                bystander = Bystander(client, pool)
+                if not use_and_keep(client, Tracer(step, bystander.begin)):
+                    break
+                bystander.call.result(LONG)
+            assert_ended(client_threads() - earlier)
+    assert step > 500
+
+
+@pytest.mark.parametrize("name", ["ticketing-logs", "ticketing-client"])
+def test_an_interrupt_while_a_thread_starts_harms_no_other_call(
+    server: ServerThread, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """REQ-STOP-OWN: only the interrupted caller gets an error."""
+    start, earlier = threading.Thread.start, client_threads()
+
+    def start_and_interrupt(self: threading.Thread) -> None:
+        start(self)
+        if self.name == name:
+            monkeypatch.setattr(threading.Thread, "start", start)
+            bystander.begin()
+            raise Interrupt
+
+    with ThreadPoolExecutor(1) as pool, ticketing.sync.connect(server.url, lazy=True) as client:
+        bystander = Bystander(client, pool)
+        monkeypatch.setattr(threading.Thread, "start", start_and_interrupt)
+        with pytest.raises(Interrupt):
+            client.ping()
+        bystander.call.result(LONG)
+        client.ping()
+    assert_ended(client_threads() - earlier)
 
 
 def test_a_release_that_has_begun_outlasts_an_interrupt_at_any_step(server: ServerThread) -> None:

@@ -25,12 +25,13 @@ from typing import TYPE_CHECKING, Any, Literal
 import ticketing
 from ticketing._clock import now_ns
 from ticketing._core.arguments import FOREVER, Duration, Forever, check_exclusive
+from ticketing._core.deadlines import NS_PER_S
 from ticketing._core.keys import Key as Key
 from ticketing._driver.base import Driver
 from ticketing._driver.runner import Runner, Start, Submission, Undo
 from ticketing._host.hidden import Hidden
 from ticketing._host.on_demand import ModuleOnDemand, on_demand
-from ticketing._host.threads import current_owner
+from ticketing._host.threads import current_owner, new_signal
 from ticketing._options import Options
 from ticketing._sync_ticket import Ticket
 from ticketing._wire import constants_gen as c
@@ -102,6 +103,10 @@ else:
         monotonic="ticketing:monotonic",
     )
 
+_START_WAIT_NS = NS_PER_S
+"""How long a call waits for the threads that another call is starting, before it starts its own."""
+_START_POLL_S = 0.002
+
 
 class Client:
     """A client for a server or a cluster. Create it with `connect`. Thread-safe.
@@ -117,7 +122,7 @@ class Client:
         self._pid = os.getpid()
         self._closed = False
         self._has_failed = False
-        self._finalizer: weakref.finalize[[], Client] | None = None
+        self._starting_until_ns = 0
         self._runners: dict[int, Runner] = {}
         """The runner of each process that has used the client, by process id."""
         if options.lazy:
@@ -132,51 +137,64 @@ class Client:
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave the connection and its tickets out of a copy."""
-        return self.__dict__ | {"_runners": {}, "_finalizer": None}
+        return self.__dict__ | {"_runners": {}}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         """Give a copy its own identity, or the server would grant it the original's tickets."""
         self.__dict__.update(state)
         self._settings = self._options.after_fork(self._settings)
         self._pid = os.getpid()
+        self._starting_until_ns = 0
 
     def _runner_here(self) -> Runner:
         """Return this process's runner. A lazy client or a forked child creates it on first use."""
         return self._runners.get(os.getpid()) or self._start_runner()
 
     def _start_runner(self) -> Runner:
+        """Start a runner before other callers can see it, so that an interrupt can't fail them.
+
+        A fork, a signal or a greenlet could leave a lock held, so the first runner to start wins
+        instead. Callers wait for each other only to save threads and descriptors.
+        """
+        pid = os.getpid()
+        while now_ns() < self._starting_until_ns and pid not in self._runners:
+            new_signal().wait(_START_POLL_S)  # unlike a sleep, it always lets greenlets run
+        if runner := self._runners.get(pid):
+            return runner
         if self._closed:
             raise ClosedError("the client is closed")
-        pid = os.getpid()
         settings = self._settings
         if pid != self._pid or self._has_failed:
             settings = self._options.after_fork(settings)
-        new = Runner(settings, self._tls, self._options.on_event)
-        new.driver.on_out_of_memory = weakref.WeakMethod(self._start_afresh)
-        # No lock is needed, which a fork, a signal or a greenlet could leave held: the first wins.
-        runner = self._runners.setdefault(pid, new)
-        if runner is not new:
-            new.driver.stop()
-            return runner
+        for ancestor in self._runners.copy().keys() - {pid}:  # a descendant may get the same id
+            self._runners.pop(ancestor, None)
+        new = None
         try:
-            self._finalizer = weakref.finalize(self, runner.driver.close_in_background)
-            self._finalizer.atexit = False
-            runner.start()
+            self._starting_until_ns = now_ns() + _START_WAIT_NS
+            new = Runner(settings, self._tls, self._options.on_event)
+            new.driver.on_out_of_memory = weakref.WeakMethod(self._start_afresh)
+            new.start()
+            new.close_with(self)
+            runner = self._runners.setdefault(pid, new)
+            self._end_start(new)
         except BaseException:
-            del self._runners[pid]
+            self._end_start(new)
             raise
-        for ancestor in self._runners.keys() - {pid}:  # a descendant may get the same id
-            del self._runners[ancestor]
-        if self._closed:  # another thread closed the client before it could see this runner
-            self.close()
         return runner
+
+    def _end_start(self, new: Runner | None) -> None:
+        """Discard the new runner unless it has won. This can be repeated after an interrupt."""
+        self._starting_until_ns = 0
+        if new is not None and new is not self._runners.get(os.getpid()):
+            new.discard()
+        elif self._closed:  # another thread closed the client before it could see this runner
+            self.close()
 
     def _start_afresh(self) -> None:
         """Make the next call start a new runner, with a new identity."""
         self._has_failed = True
-        if self._finalizer is not None:
-            self._finalizer.detach()
-        self._runners.pop(os.getpid(), None)
+        if runner := self._runners.pop(os.getpid(), None):
+            runner.detach()
 
     def __enter__(self) -> Client:
         return self
@@ -199,11 +217,10 @@ class Client:
         expire.
         """
         self._closed = True
-        if self._finalizer is not None:
-            self._finalizer.detach()
         runner = self._runners.get(os.getpid())
         if runner is None:
             return
+        runner.detach()
         with contextlib.suppress(ClosedError):  # it was already closed
             runner.call(
                 lambda driver, submission: driver.core.close(submission, now_ns()), must_run=True

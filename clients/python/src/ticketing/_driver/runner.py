@@ -190,37 +190,53 @@ class _Exit:
         return held.owner is not None and (held.owner() is None or held.owner == self._exiting)
 
 
+class _Stop:
+    """The message that ends the thread of a runner that nobody has used."""
+
+    def handle(self, driver: ThreadDriver) -> None:
+        driver.is_stopped = True
+
+
 class Runner:
-    """A blocking client's background thread and driver. Calls can be submitted before `start`."""
+    """A blocking client's background thread and driver."""
 
     def __init__(self, settings: CoreSettings, tls: Tls | None, on_event: OnEvent | None) -> None:
         self.driver = ThreadDriver(settings, tls, on_event)
         self.has_ended = False
         self._thread: threading.Thread | None = None
         self._thread_id: int | None = None
+        self._finalizer: weakref.finalize[[], object] | None = None
 
     def start(self) -> None:
-        """Start the threads. Raise ClosedError if Python is shutting down."""
+        """Start the threads, or raise ClosedError during shutdown. If it fails, call `discard`."""
         if sys.is_finalizing():
             raise ClosedError("the program is exiting")
         running.add(self)
-        try:
-            for thread in self.driver.hook_threads:
-                thread.start()
-            if is_patched("_thread", "start_new_thread"):
-                native("_thread", "start_new_thread")(self._main, ())
-            else:
-                self._thread = threading.Thread(
-                    target=self._main, name="ticketing-client", daemon=True
-                )
-                self._thread.start()
-        except BaseException:
-            self.has_ended = True
-            self.driver.is_stopped = True  # ends the background thread, if it did start
-            running.discard(self)
-            for thread in self.driver.hook_threads:
-                thread.close()
-            raise
+        for thread in self.driver.hook_threads:
+            thread.start()
+        if is_patched("_thread", "start_new_thread"):
+            native("_thread", "start_new_thread")(self._main, ())
+        else:
+            self._thread = threading.Thread(target=self._main, name="ticketing-client", daemon=True)
+            self._thread.start()
+
+    def close_with(self, client: object) -> None:
+        """Close the driver when the client is garbage-collected, unless `detach` comes first."""
+        self._finalizer = weakref.finalize(client, self.driver.close_in_background)
+        self._finalizer.atexit = False
+
+    def detach(self) -> None:
+        """Undo `close_with`, which keeps the driver in memory for as long as the client."""
+        if self._finalizer is not None:
+            self._finalizer.detach()
+
+    def discard(self) -> None:
+        """End those threads of an unused runner that have started."""
+        self.detach()
+        self.driver.post(_Stop())
+        running.discard(self)
+        for thread in self.driver.hook_threads:
+            thread.close()
 
     def _main(self) -> None:
         self._thread_id = thread_id()
