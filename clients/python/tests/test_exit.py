@@ -7,13 +7,14 @@ import queue
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 import ticketing.sync
 from codec import decode, encode
 from programs import run_program
 from scripted import welcome
+from ticketing import _sync_ticket
 from ticketing_server.testing import ServerThread
 from waiting import LONG
 
@@ -225,6 +226,7 @@ def test_a_forked_worker_that_exits_in_a_block_frees_its_key(
     program = f"""
         import multiprocessing
         ticketing._sync_ticket._EXIT_WAIT_S = LONG  # the machine may be busy
+        ticketing._sync_ticket._EXIT_WAITS_S = LONG
         client = connect(lazy=True, lease=3600)
         {WORKERS[api]}
         for key in {keys}:
@@ -250,3 +252,46 @@ def test_an_exit_leaves_its_block_without_a_server(server: ServerThread) -> None
         leaving.start()
         leaving.join(LONG)
         assert not leaving.is_alive()
+
+
+class ExitWaits:
+    """Replaces each wait for a release with a step of a fake clock, and records its length."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.reply_s: dict[ticketing.sync.Client, float] = {}
+        """How long each client's server takes to answer."""
+        self._waits: list[float] = []
+        release = _sync_ticket.Ticket._release
+
+        def wait(ticket: ticketing.sync.Ticket, seconds: float) -> None:
+            self._waits.append(min(seconds, self.reply_s[ticket._client]))
+            release(ticket, None)
+
+        monkeypatch.setattr(_sync_ticket.Ticket, "_release", wait)
+        monkeypatch.setattr(_sync_ticket, "monotonic", lambda: sum(self._waits), raising=False)
+
+    def of_exit(self, *clients: ticketing.sync.Client) -> list[float]:
+        """Exit from one block of each client, innermost first, and return each block's wait."""
+        self._waits.clear()
+        with suppress(SystemExit), ExitStack() as stack:
+            for number, client in enumerate(reversed(clients)):
+                stack.enter_context(client.acquire(str(number)))
+            raise SystemExit
+        return self._waits
+
+
+def test_an_exit_waits_only_once_for_a_silent_server(server, monkeypatch) -> None:
+    """REQ-SHUT-EXIT: another client, and an exit after one that was caught, still get to wait."""
+    waits = ExitWaits(monkeypatch)
+    with ticketing.sync.connect(server.url) as silent, ticketing.sync.connect(server.url) as other:
+        waits.reply_s = {silent: LONG, other: 0.125}
+        assert waits.of_exit(*[silent] * 10, other) == [0.25, *[0] * 9, 0.125]
+        assert waits.of_exit(silent) == [0.25]
+
+
+def test_an_exit_waits_a_second_in_all_for_a_slow_server(server, monkeypatch) -> None:
+    """REQ-SHUT-EXIT"""
+    waits = ExitWaits(monkeypatch)
+    with ticketing.sync.connect(server.url) as client:
+        waits.reply_s = {client: 0.125}
+        assert waits.of_exit(*[client] * 10) == [*[0.125] * 8, 0, 0]

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterator
 from types import TracebackType
 
-from ticketing._clock import now_ns
+from ticketing._clock import monotonic, now_ns
 from ticketing._core.arguments import Duration, duration_ns
 from ticketing._core.records import HELD, LOST, RELEASED, HeldTicket
 from ticketing._core.tickets import lost_error
@@ -19,6 +19,17 @@ from ticketing.errors import ClosedError, LostReason, TicketingError
 
 _EXIT_WAIT_S = 0.25
 """How long `sys.exit` waits for a release. A forked worker has no exit handler to deliver it."""
+_EXIT_WAITS_S = 1.0
+"""How long it waits for all releases together."""
+
+
+class _ExitWaits:
+    """The time that a SystemExit may still spend on releases. It travels with the exception."""
+
+    def __init__(self) -> None:
+        self.left_s = _EXIT_WAITS_S
+        self.unanswered: set[int] = set()
+        """The ids of the drivers that have let a wait run out, and get no other."""
 
 
 class _Scope:
@@ -101,7 +112,20 @@ class Ticket(TicketFacts):
     def _release_after(self, interrupt: BaseException) -> None:
         """Release the ticket without holding up a program that was interrupted."""
         with contextlib.suppress(TicketingError):
-            self._release(_EXIT_WAIT_S if isinstance(interrupt, SystemExit) else 0)
+            if isinstance(interrupt, SystemExit):
+                self._release_within(vars(interrupt).setdefault("_ticketing_waits", _ExitWaits()))
+            else:
+                self._release(0)
+
+    def _release_within(self, waits: _ExitWaits) -> None:
+        driver_id, began_s = id(self._driver), monotonic()
+        try:
+            self._release(0 if driver_id in waits.unanswered else min(_EXIT_WAIT_S, waits.left_s))
+        finally:
+            waited_s = monotonic() - began_s
+            waits.left_s = max(0, waits.left_s - waited_s)
+            if waited_s >= _EXIT_WAIT_S:
+                waits.unanswered.add(driver_id)
 
     def _release(self, seconds: float | None) -> None:
         self._check_process()
