@@ -1,4 +1,7 @@
-"""Tests that a copy of a client is a separate client. Two with one identity would share tickets."""
+"""Tests that a copy of a client is a separate client, and a copy of a ticket is the same ticket.
+
+Two clients with one identity would share tickets.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ from pathlib import Path
 import pytest
 import ticketing
 from programs import run_program
+from ticketing.testing import FakeClient, FakeSyncClient
 from ticketing_server.testing import ServerThread
 from waiting import LONG
 
@@ -120,3 +124,33 @@ def test_a_client_that_is_opened_after_a_fork_is_separate():
     """
     with ServerThread() as server:
         assert run_program(program, server.url).stdout.split() == ["True", "False"]
+
+
+@each_api
+@pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy])
+def test_a_copy_of_a_ticket_keeps_the_key(server, api, duplicate):
+    async def main():
+        client = await result(APIS[api].connect(server.url))
+        try:
+            ticket = duplicate(await result(client.acquire("k")))
+            await result(client.ping())  # the blocking client's thread lets go of the original
+            gc.collect()
+            ticket._driver.wake()
+            await result(client.ping())  # the driver releases tickets that were dropped
+            await result(ticket.extend())
+        finally:
+            await result(client.close())
+
+    run(main())
+
+
+@pytest.mark.parametrize("fake", [FakeClient, FakeSyncClient])
+@pytest.mark.parametrize("duplicate", [copy.copy, copy.deepcopy])
+def test_a_copy_of_a_fake_ticket_is_lost_with_it(fake, duplicate):
+    async def main():
+        client = fake()
+        ticket = duplicate(await result(client.acquire("k")))
+        client.lose("k")
+        assert ticket.is_lost
+
+    run(main())

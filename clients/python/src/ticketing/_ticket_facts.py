@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Self
+
 from ticketing._clock import now_ns
 from ticketing._core.deadlines import NS_PER_S
 from ticketing._core.keys import Key
@@ -87,6 +89,13 @@ class TicketFacts:
         if self.is_lost:
             return self._held.lost_reason or LostReason.EXPIRED
         return None
+
+    def __copy__(self) -> Self:
+        """Return the ticket itself, because dropping the original would release a copy's key."""
+        return self
+
+    def __deepcopy__(self, memo: dict[int, object]) -> Self:
+        return self
 
     def __repr__(self) -> str:
         state = "lost" if self.is_lost else self._held.state.value

@@ -112,6 +112,13 @@ class _Fake:
         self._ended.set()
         return self._reference
 
+    def __copy__(self) -> Self:
+        """Return the ticket itself, as a real ticket does."""
+        return self
+
+    def __deepcopy__(self, memo: dict[int, object]) -> Self:
+        return self
+
     def _check_held(self) -> None:
         if self.lost_reason is not None:
             raise LostError(f"the ticket was lost: {self.lost_reason.value}", self.lost_reason)
