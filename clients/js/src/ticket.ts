@@ -153,10 +153,7 @@ export class Ticket implements TicketLike {
       throw signal.reason;
     }
     dropped.unregister(this.#held);
-    await this.#driver.call<void, void>(
-      (waiter, nowMs) => this.#driver.core.release(this.#held, waiter, nowMs),
-      signal,
-    );
+    await this.#driver.release(this.#held, signal);
   }
 
   /**

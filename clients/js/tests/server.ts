@@ -165,6 +165,14 @@ export class Server implements AsyncDisposable {
     await this.#launch(["--listen", `unix:${join(this.folder, "socket")}`]);
   }
 
+  /** Kills a server on a TCP port, and starts a new one there. */
+  async replace(): Promise<void> {
+    await this.kill();
+    const listen = this.#ready.get("listen") as string;
+    this.#ready.clear();
+    await this.#launch(["--listen", listen]);
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     await this.kill();
     rmSync(this.folder, { recursive: true });

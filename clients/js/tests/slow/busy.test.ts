@@ -9,6 +9,7 @@ import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises"
 import { connect, createClient, ReplyTimeoutError, type TicketingEvent } from "../../src/index.js";
 import { makeCertificates } from "../certificates.js";
 import { block, LONG_MS, QUIET, run, Server, UNIT_MS, variables } from "../server.js";
+import { expectLosses } from "../stalled.js";
 
 const KEEPALIVE_MS = 1000 * Math.ceil(UNIT_MS / 100);
 const server = await Server.start(["--keepalive", `${KEEPALIVE_MS}ms`]);
@@ -126,4 +127,29 @@ test("REQ-SHUT-BOUND: a close reconnects and releases between blocking steps", a
   await ended;
   await using other = await connect(restarted.url);
   assert.ok(await other.tryAcquire("k"));
+});
+
+for (const isTls of [false, true]) {
+  test(`REQ-SCOPE-REPORT: a release reports a loss during a long stall (TLS: ${isTls})`, async () => {
+    const file = (name: string) => join(server.folder, name);
+    makeCertificates(server.folder);
+    const flags = ["--keepalive", `${KEEPALIVE_MS}ms`];
+    if (isTls) flags.push("--tls-cert", file("server.pem"), "--tls-key", file("server.key"));
+    await using own = await Server.start(flags);
+    using _ = variables(isTls ? { TICKETING_CA_FILE: file("ca.pem") } : {});
+    await expectLosses(own, async (references) => {
+      await own.until(({ connections }) => connections === 0);
+      await using other = await connect(own.url);
+      for (const reference of references) await (await other.adopt(reference)).release();
+    });
+  });
+}
+
+test("REQ-SCOPE-REPORT: a release over TLS reports a restart during a stall", async () => {
+  const file = (name: string) => join(server.folder, name);
+  makeCertificates(server.folder);
+  const files = ["--tls-cert", file("server.pem"), "--tls-key", file("server.key")];
+  await using secure = await Server.start(files);
+  using _ = variables({ TICKETING_CA_FILE: file("ca.pem") });
+  await expectLosses(secure, () => secure.replace());
 });
