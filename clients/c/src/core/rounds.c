@@ -132,8 +132,10 @@ void tk_rounds_resolved(struct tk_rounds *rounds, const struct tk_addresses *add
 bool tk_rounds_has_others(const struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
 {
     const struct tk_attempts *pending = &rounds->pending;
-    return rounds->target->count > 1 ||
-           (pending->count > 0 && tk_same_endpoint(&pending->all[pending->count - 1].endpoint, endpoint));
+    for (size_t i = pending->count; i > 0 && tk_same_endpoint(&pending->all[i - 1].endpoint, endpoint); i--)
+        if (!is_skipped(rounds, &pending->all[i - 1]))
+            return true;
+    return rounds->target->count > 1;
 }
 
 /* Whether a follower named another endpoint of the URL, which has timed out. */

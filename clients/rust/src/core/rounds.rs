@@ -134,9 +134,12 @@ impl Rounds {
     /// Returns whether there are several endpoints, or the current one has further addresses. In
     /// that case, the client uses a shorter connect timeout.
     pub(crate) fn has_alternatives(&self) -> bool {
-        let is_sibling =
-            |other: &Attempt| other.address.is_some() && Some(&other.endpoint) == self.endpoint();
-        self.endpoints.len() > 1 || self.queue.iter().any(is_sibling)
+        let is_further = |other: &Attempt| {
+            other.address.is_some()
+                && Some(&other.endpoint) == self.endpoint()
+                && !self.tried.contains(other)
+        };
+        self.endpoints.len() > 1 || self.queue.iter().any(is_further)
     }
 
     /// Begins an ordinary round.

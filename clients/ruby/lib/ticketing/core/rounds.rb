@@ -95,7 +95,8 @@ module Ticketing
 
     # Whether there is another endpoint or address, which shortens the timeout.
     def alternatives?(attempt)
-      @endpoints.size > 1 || @queue.any? { |other| other.address && other.endpoint == attempt.endpoint }
+      @endpoints.size > 1 ||
+        @queue.any? { |other| other.address && other.endpoint == attempt.endpoint && !@tried.include?(other) }
     end
 
     # Whether this round's failure doesn't count, because a follower answered. Behind a load

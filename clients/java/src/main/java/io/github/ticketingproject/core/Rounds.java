@@ -101,7 +101,7 @@ final class Rounds {
             if (!tried.add(next)) {
                 continue;
             }
-            if (extraRounds == 0 || !silent.containsKey(next) || next.endpoint().equals(retried)) {
+            if (!isSkipped(next)) {
                 return next;
             }
             failed(next, silent.get(next));
@@ -127,7 +127,12 @@ final class Rounds {
 
     boolean hasFurtherAddresses(Endpoint endpoint) {
         return queue.stream()
-                .anyMatch(place -> place.endpoint().equals(endpoint) && !tried.contains(place));
+                .filter(place -> place.endpoint().equals(endpoint))
+                .anyMatch(place -> !tried.contains(place) && !isSkipped(place));
+    }
+
+    private boolean isSkipped(Place place) {
+        return extraRounds > 0 && silent.containsKey(place) && !place.endpoint().equals(retried);
     }
 
     /** Records why an attempt failed. */
