@@ -14,6 +14,9 @@
  */
 #define SCOUT_INTERVAL_NS (10 * TK_NS_PER_MS)
 
+/* If the socket was last found empty longer ago than this, the program may have stalled meanwhile. */
+#define READ_GAP_NS (10 * TK_NS_PER_MS)
+
 /*
  * Allocates a flag that the kernel clears in a forked child, or returns NULL if that is not
  * possible. Every client function checks whether the process has forked, and reading this flag is
@@ -310,6 +313,11 @@ static void write_output(ticketing_client *client, struct tk_channel *channel, i
     }
 }
 
+static bool is_stale(const struct tk_channel *channel, int64_t now_ns)
+{
+    return now_ns - channel->drained_ns > READ_GAP_NS;
+}
+
 static void read_input(ticketing_client *client, struct tk_channel *channel, int64_t now_ns)
 {
     uint8_t data[TK_BUFFER_BYTES];
@@ -324,14 +332,24 @@ static void read_input(ticketing_client *client, struct tk_channel *channel, int
             result = tk_stream_read(stream, data, sizeof data, &error);
             if (result > 0)
                 tk_core_receive(client->core, channel->link, data, (size_t)result, now_ns);
-            if (result > 0 && result < (int)sizeof data && stream->tls == NULL)
+            if (result > 0 && result < (int)sizeof data && stream->tls == NULL && !is_stale(channel, now_ns))
                 return; /* Probably no more data; poll() will report any that is left. */
+            if (result == 0)
+                channel->drained_ns = now_ns;
         }
         if (result == 0)
             return;
         if (result < 0)
             on_connection_lost(client, channel, &error, now_ns);
     }
+}
+
+void tk_read_before_release(ticketing_client *client, int64_t now_ns)
+{
+    if (client->channel.stream.state != TK_STREAM_OPEN || !is_stale(&client->channel, now_ns))
+        return;
+    tk_disable_thread_cancel(client);
+    read_input(client, &client->channel, now_ns);
 }
 
 void tk_get_poll_args(ticketing_client *client, int *fd, short *events, int64_t *due_ns)

@@ -22,7 +22,8 @@ enum { TK_BUFFER_BYTES = 16384 };
 struct tk_channel {
     struct tk_link *link;
     struct tk_stream stream;
-    uint64_t serial; /* the link's serial number for this stream */
+    uint64_t serial;    /* the link's serial number for this stream */
+    int64_t drained_ns; /* when a read last found nothing */
     size_t output_size, output_done;
     bool cannot_write;  /* the reader reports why, since the server's last message may still be unread */
     bool is_looking_up; /* a thread is in the resolver, without the lock */
@@ -52,6 +53,7 @@ struct ticketing_client {
     bool is_pumping, must_wake;
     bool has_loop;      /* the program calls ticketing_process() */
     int64_t checked_ns; /* when ticketing_ticket_check() last returned */
+    int64_t gave_up_ns; /* when ticketing_ticket_free() last waited in vain, or 0 */
     struct ticketing_call *pump;
     int watched_fd;
     short watched_events;
@@ -121,6 +123,12 @@ void tk_leave_and_unref(ticketing_client *client);
 void tk_drive(ticketing_client *client, int64_t now_ns);
 /* Reads input, handles expired deadlines, then calls tk_drive(). */
 void tk_process(ticketing_client *client);
+/*
+ * Learns whether the connection ended during a stall. A release that is written to such a connection
+ * counts as sent, so its resend would take not_held for success (REQ-RESEND-RELEASED). Call
+ * tk_drive() afterwards.
+ */
+void tk_read_before_release(ticketing_client *client, int64_t now_ns);
 /*
  * Resolves a host name if the connection is waiting for that, and returns whether it was. The lock
  * is released meanwhile.

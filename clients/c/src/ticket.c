@@ -114,6 +114,26 @@ ticketing_status ticketing_hand_over(ticketing_ticket *ticket, char *reference, 
     return return_error(error, &result);
 }
 
+/* A program that ends frees many tickets in a row, and must not wait for a dead server with each. */
+static bool has_just_given_up(const ticketing_client *client, int64_t now_ns)
+{
+    return client->gave_up_ns != 0 && now_ns - client->gave_up_ns < TICKETING_CLIENT_CLOSE_TIMEOUT_MS * TK_NS_PER_MS;
+}
+
+static void await_release(ticketing_call *call)
+{
+    int cancel_state; /* Destructors get here, and must not be unwound. */
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    ticketing_call_wait(call, TICKETING_CLIENT_CLOSE_TIMEOUT_MS, NULL, NULL);
+    tk_lock(call->client);
+    /* The call may also have ended by its own timeout, with the release still queued. */
+    if (!call->call.is_done || !tk_is_ready(call->client->core))
+        call->client->gave_up_ns = tk_clock_ns();
+    tk_unlock(call->client);
+    ticketing_call_free(call);
+    pthread_setcancelstate(cancel_state, &cancel_state);
+}
+
 /*
  * Releases a ticket that is being freed. If no thread or event loop runs the client, the server may
  * have dropped the idle connection, and nobody would reconnect to send the release. In that case,
@@ -124,8 +144,11 @@ static ticketing_call *release_unattended(ticketing_client *client, struct tk_ti
     ticketing_call *call = NULL;
     if (!client->has_loop && !client->is_pumping) {
         tk_process(client);
-        if (!tk_is_ready(client->core) || tk_silence_may_be_dead(&client->core->link.silence))
+        bool may_be_down = !tk_is_ready(client->core) || tk_silence_may_be_dead(&client->core->link.silence);
+        if (may_be_down && !has_just_given_up(client, now_ns))
             call = tk_call_new(client);
+    } else {
+        tk_read_before_release(client, now_ns);
     }
     tk_release(ticket, call ? &call->call : NULL, now_ns);
     return call;
@@ -149,12 +172,8 @@ void ticketing_ticket_free(ticketing_ticket *ticket)
     }
     tk_leave_and_unref(client);
     free(ticket);
-    if (call) {
-        int cancel_state; /* Destructors call this function, and must not be unwound. */
-        pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
-        tk_finish(call, TICKETING_CLIENT_CLOSE_TIMEOUT_MS, NULL, NULL);
-        pthread_setcancelstate(cancel_state, &cancel_state);
-    }
+    if (call)
+        await_release(call);
 }
 
 /* Operations on a ticket. */
@@ -172,6 +191,7 @@ static ticketing_call *begin(ticketing_ticket *ticket, enum operation operation,
         ticketing_error error = forked_error();
         tk_call_complete(client->core, &call->call, NULL, &error);
     } else if (operation == RELEASE) {
+        tk_read_before_release(client, now_ns);
         tk_release(ticket->ticket, &call->call, now_ns);
     } else {
         tk_extend(ticket->ticket, lease_ms, &call->call, now_ns);

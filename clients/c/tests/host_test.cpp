@@ -5,6 +5,7 @@
 #include <csignal>
 #include <fcntl.h>
 #include <future>
+#include <poll.h>
 #include <pthread.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -50,6 +51,29 @@ TEST(leaving_a_scope_releases_after_the_connection_was_dropped)
         drop_connection(client);
     }
     shared().expect_empty(); // The client is still open, and nobody calls it.
+}
+
+TEST(leaving_a_scope_releases_if_the_end_of_the_connection_is_behind_a_reply)
+{
+    Client client(shared().url(), shared().patient_options());
+    ticketing_call *ping;
+    {
+        Ticket ticket = client.acquire("k", lease(1h));
+        CHECK(ticketing_begin_ping(client.get(), &ping, nullptr) == TICKETING_OK);
+        pollfd reply = {ticketing_descriptor(client.get()), POLLIN, 0};
+        CHECK(poll(&reply, 1, static_cast<int>(patience().count())) == 1);
+        drop_connection(client);
+        std::this_thread::sleep_for(unit()); // The program stalls.
+    }
+    shared().expect_empty();
+    ticketing_call_free(ping);
+}
+
+// REQ-SCOPE-REPORT
+TEST(a_release_reports_a_restart_during_a_stall)
+{
+    Server server;
+    expect_losses(server, server.patient_options(), [&](auto &) { server.replace(); });
 }
 
 // REQ-SCOPE-REPORT REQ-SCOPE-NOMASK

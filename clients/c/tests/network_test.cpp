@@ -167,6 +167,12 @@ TEST(mutual_tls_needs_a_client_certificate_and_a_trusted_ca)
     CHECK(message_contains(error_of([&] { Client distrustful(url); }), "not trusted"));
 }
 
+// REQ-SCOPE-REPORT
+SLOW_TEST(a_release_over_tls_reports_a_restart_during_a_stall)
+{
+    expect_losses(*tls().server, tls().options(), [](auto &) { tls().server->replace(); });
+}
+
 // Stops connecting once the first attempt has failed, and returns the warnings.
 static std::string abandon_second_attempt(const char *url, bool cancels)
 {

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <fstream>
 #include <iostream>
+#include <poll.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -114,6 +115,28 @@ Ticket acquire_briefly(Client &client, const std::string &key)
 
 void drop_connection(Client &client) { CHECK(shutdown(ticketing_descriptor(client.get()), SHUT_RDWR) == 0); }
 
+void expect_losses(Server &server, const ticketing::Options &options,
+                   const std::function<void(const std::vector<std::string> &)> &lose)
+{
+    Client scoped(server.url(), options), looping(server.url(), options), unread(server.url(), options);
+    Ticket begun = looping.acquire("begun", lease(1h)), behind = unread.acquire("behind", lease(1h));
+    ticketing_process(looping.get());
+    ticketing_call *call, *answered;
+    const ticketing_key key = {"k", 1};
+    CHECK(ticketing_begin_acquire(unread.get(), &key, 1, nullptr, &answered, nullptr) == TICKETING_OK);
+    pollfd reply = {ticketing_descriptor(unread.get()), POLLIN, 0};
+    CHECK(poll(&reply, 1, static_cast<int>(patience().count())) == 1);
+    auto reference = [](const Ticket &ticket) { return std::to_string(ticket.token()) + ":" + ticket.key(); };
+    auto body = [&](Ticket &ticket) { lose({reference(ticket), reference(begun), reference(behind)}); };
+
+    CHECK(error_of([&] { scoped.with_ticket("scoped", body, lease(1h)); }).reason() == TICKETING_LOST_NOT_HELD);
+    ticketing_begin_release(begun.get(), &call);
+    CHECK(ticketing_call_wait(call, -1, nullptr, nullptr) == TICKETING_LOST);
+    CHECK(error_of([&] { behind.release(); }).reason() == TICKETING_LOST_NOT_HELD);
+    ticketing_call_free(call);
+    ticketing_call_free(answered);
+}
+
 void eventually(const char *what, const std::function<bool()> &holds)
 {
     for (auto deadline = std::chrono::steady_clock::now() + patience(); !holds();) {
@@ -192,6 +215,13 @@ void Server::kill_it()
         waitpid(process_, nullptr, 0);
     }
     process_ = -1;
+}
+
+void Server::replace()
+{
+    kill_it();
+    *(std::find(arguments_.begin(), arguments_.end(), "--listen") + 1) = ready_.at("listen");
+    start();
 }
 
 void Server::signal(int number) const { CHECK(kill(process_, number) == 0); }

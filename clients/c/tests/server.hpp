@@ -58,6 +58,8 @@ class Server
     void kill_it();
     // Starts the server again after kill_it().
     void start();
+    // Kills the server, and starts a new one on the same port.
+    void replace();
     void signal(int number) const;
     // Returns the server statistic with the given name, such as "tickets".
     long count(const std::string &what) const;
@@ -88,6 +90,10 @@ inline ticketing_status status_of(const std::function<void()> &body) { return er
 bool message_contains(const ticketing::Error &error, const std::string &part);
 // Ends the client's connection without its knowledge, as a server does with an idle one.
 void drop_connection(Client &client);
+// Checks that blocking and event-loop releases report the loss that `lose` causes while nothing runs their
+// clients. `lose` gets references to the tickets.
+void expect_losses(Server &server, const ticketing::Options &options,
+                   const std::function<void(const std::vector<std::string> &)> &lose);
 
 // Polls until a condition is true. Use this when there is no event to wait on.
 void eventually(const char *what, const std::function<bool()> &holds);

@@ -38,6 +38,18 @@ SLOW_TEST(a_check_between_long_steps_keeps_the_ticket)
     ticket.release();
 }
 
+// REQ-SCOPE-REPORT: the server can't report the loss, because it has closed the idle connections.
+SLOW_TEST(a_release_reports_a_loss_during_a_long_stall)
+{
+    Server server({"--keepalive", "1s"});
+    expect_losses(server, server.patient_options(), [&](const std::vector<std::string> &references) {
+        eventually("the connections are closed", [&] { return server.count("connections") == 0; });
+        Client other(server.url(), server.patient_options());
+        for (const std::string &reference : references)
+            other.adopt(reference).release();
+    });
+}
+
 // REQ-HOST-TURNS
 SLOW_TEST(a_silent_server_holds_up_neither_frequent_checks_nor_an_event_loop)
 {
@@ -115,6 +127,21 @@ SLOW_TEST(a_child_adopts_what_was_handed_over_before_the_fork)
     std::string reference = client.acquire("k", lease(1h)).hand_over();
     in_a_child([&] { client.adopt(reference, renewed(1h)).release(); });
     shared().expect_empty();
+}
+
+// REQ-SHUT-BOUND: a wait for each ticket would take a minute.
+SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_dead_server)
+{
+    Server server;
+    Client client(server.url(), server.patient_options());
+    std::vector<Ticket> tickets;
+    tickets.reserve(60);
+    for (int i = 0; i < 60; i++)
+        tickets.push_back(client.acquire(std::to_string(i), lease(1h)));
+    server.kill_it();
+    auto began = steady_clock::now();
+    tickets.clear();
+    CHECK(steady_clock::now() - began < 30s);
 }
 
 SLOW_TEST(a_freed_ticket_is_released_even_if_its_client_is_never_closed)
