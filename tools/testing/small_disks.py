@@ -38,8 +38,9 @@ def small_disk(path: Path, size_mib: int, files: int = 1_000) -> Iterator[Disk]:
         pytest.skip("no unshare in PATH")
     path.mkdir()
     mount = f'mount -t tmpfs -o size={size_mib}m,nr_inodes={files} none "$0" && echo && exec cat'
-    words = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, path]
+    words = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, str(path)]
     with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as keeper:
+        assert keeper.stdout
         if not keeper.stdout.readline():
             pytest.skip("this user can't mount a tmpfs in a namespace")
         enter = ["nsenter", f"--target={keeper.pid}", "--user", "--mount", "--preserve-credentials"]
