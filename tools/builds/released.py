@@ -18,6 +18,7 @@ COMMITS = (
     "62287ab7",
     "6e442c07",
     "ff24fa34",
+    "967af443",
 )
 """The released commits, oldest first."""
 

@@ -32,6 +32,7 @@ from ticketing_server.testing import ClusterProcesses, ServerProcess, start_toge
 
 from tools.builds.environments import ROOT
 from tools.release import names as released_names
+from tools.testing.small_disks import MIB, small_disk
 
 FIXTURES = ROOT / "server/tests/released/fixtures"
 SETTINGS = {"admin_listen": "127.0.0.1:0", "reattach_grace": "1d", "engine": "python"}
@@ -51,10 +52,15 @@ BY_TICKETINGD = (
     "62287ab7-ticketingd",
     "6e442c07-ticketingd",
     "ff24fa34-ticketingd",
+    "967af443-ticketingd",
 )
 """The folders that a release's `ticketingd` wrote. They have no names."""
 WITHOUT_CONFLICT = (*WITHOUT_STOP_FILES, "0985f19c", "e37a5199", "40144d1b", "62287ab7", "6e442c07")
 """The releases that never write `stopped-conflict`."""
+WITHOUT_SMALL_SEGMENTS = (*WITHOUT_CONFLICT, "ff24fa34")
+"""The releases whose log segments have at least 4 MiB."""
+REPAIRED_MIB = (4, 2, 1)
+"""The sizes of the log segments in `repaired.tar.gz`, oldest first."""
 PAUSE_S = 6 * 3_600
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
 
@@ -270,6 +276,33 @@ def applied(node: ServerProcess) -> int:
     return int(json.loads(node.get("/status"))["node"]["applied"])
 
 
+def repair(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> dict[str, Any]:
+    """Let the server in `old` repair torn writes on a full disk, and grant a key after each."""
+    with small_disk(mount := old.with_name("disk"), 16) as disk:
+        data = shutil.copytree(old, disk.inside / "data")
+        for size_mib in REPAIRED_MIB[1:]:
+            with max(data.glob("wal-*")).open("r+b") as segment:
+                segment.seek(len(segment.read().rstrip(b"\0")) + 100)
+                segment.write(b"torn")
+            ballast = disk.fill()
+            # This leaves room for the copy of the torn bytes, but not for a larger segment.
+            os.truncate(ballast, ballast.stat().st_size - size_mib * MIB - MIB // 2)
+            with closing(ServerProcess(data_dir=str(mount / "data"), **settings)) as server:
+                server.program = [*disk.prefix, *server.program]
+                server.start()
+                holder = ticketing.sync.connect(server.url, secret=secret_of(commit), name="holder")
+                ticket = holder.acquire(f"in a segment of {size_mib} MiB", lease=LEASE_S)
+                stored = contents(server, commit) | {"last_token": ticket.token}
+        shutil.copytree(data, folder)
+    assert segments_mib(folder) == REPAIRED_MIB
+    return stored
+
+
+def segments_mib(folder: Path) -> tuple[float, ...]:
+    """Return the sizes of a directory's log segments, oldest first."""
+    return tuple(segment.stat().st_size / MIB for segment in sorted(folder.glob("wal-*")))
+
+
 def set_aside(work: Path, tool: Sequence[str]) -> None:
     """Set the durable server's files aside, and restore the backup in their place."""
     data = f"--data-dir={shutil.copytree(work / 'durable', work / 'set-aside')}"
@@ -341,6 +374,9 @@ def main(work: Path, commit: str, program: str = "") -> None:
     if commit not in WITHOUT_CONFLICT:
         expected["conflict"] = conflict(commit, work / "cluster", work / "conflict", settings)
         pack(work / "conflict", fixtures)
+    if commit not in WITHOUT_SMALL_SEGMENTS:
+        expected["repaired"] = repair(commit, work / "durable", work / "repaired", settings)
+        pack(work / "repaired", fixtures)
     (fixtures / "expected.json").write_text(as_json(expected) + "\n")
 
 

@@ -38,6 +38,7 @@ RELEASED_DIGESTS = (
     "d2f6f33a7ad1c400",
     "b0e32f209e6b4f07",
     "c3d5b2e9b0eefdb3",
+    "ee48ba199c58bbe8",
 )
 """The digests of the released specs, oldest first. A client from elsewhere may report any."""
 _REQUIRED = {"language", "runs_on", "probe", "command", "features", "hint"}

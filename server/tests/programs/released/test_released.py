@@ -22,21 +22,27 @@ from tools.release import names as released_names
 from tools.release.fixtures import (
     FIXTURES,
     PAUSE_S,
+    REPAIRED_MIB,
     SETTINGS,
     STOP_FILES,
     WITHOUT_CONFLICT,
     WITHOUT_SET_ASIDE,
     WITHOUT_SHARING,
+    WITHOUT_SMALL_SEGMENTS,
     WITHOUT_STOP_FILES,
     WITHOUT_SUCCESSION,
     access_settings,
     contents,
     secret_of,
+    segments_mib,
 )
 
 WITH_SUCCESSION = [commit for commit in WRITERS if commit not in WITHOUT_SUCCESSION]
 WITH_STOP_FILES = [commit for commit in WRITERS if commit not in WITHOUT_STOP_FILES]
 WITH_CONFLICT = [it for it in WRITERS if it.removesuffix("-ticketingd") not in WITHOUT_CONFLICT]
+WITH_SMALL_SEGMENTS = [
+    it for it in WRITERS if it.removesuffix("-ticketingd") not in WITHOUT_SMALL_SEGMENTS
+]
 
 
 @pytest.fixture(params=WRITERS)
@@ -149,6 +155,17 @@ def test_a_node_whose_leader_lacked_entries_says_so_and_is_recovered_whole(
         assert not (folder / "stopped-conflict").exists()
         node.start()
         expect(commit, "conflict", node.url, lambda: node)
+
+
+@pytest.mark.parametrize("commit", WITH_SMALL_SEGMENTS)
+def test_a_directory_that_was_repaired_on_a_full_disk_opens(
+    program: list[str], commit: str, settings: dict[str, Any], tmp_path: Path
+) -> None:
+    unpack(commit, "repaired", tmp_path, 1)
+    assert segments_mib(tmp_path) == REPAIRED_MIB
+    with Server(program, data_dir=str(tmp_path), **settings) as server:
+        expect(commit, "repaired", server.url, lambda: server)
+        assert "the end of the log is unreadable" not in server.log
 
 
 @pytest.mark.parametrize("commit", [it for it in WRITERS if it not in WITHOUT_SET_ASIDE])
