@@ -2,11 +2,12 @@
 
 mod support;
 
+use std::cell::RefCell;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use support::{patience, units, Server};
 use ticketing::{blocking, Client};
 use tokio::runtime::Builder;
@@ -162,4 +163,22 @@ fn a_thread_that_dropped_a_ticket_waits_a_second_when_it_ends() {
         "{:?}",
         began.elapsed()
     );
+}
+
+/// REQ-SHUT-EXIT: a wait for each ticket would take a minute.
+#[test]
+fn a_thread_that_ends_waits_only_once_for_a_dead_server() {
+    thread_local!(static KEPT: RefCell<Vec<blocking::Ticket>> = const { RefCell::new(Vec::new()) });
+    let mut server = Server::start();
+    let client = blocking::Client::connect(&server.url).unwrap();
+    let acquire = |number| client.acquire(key(number)).lease(HOUR).wait().unwrap();
+    let (dropped, kept) = (acquire(0), (1..60).map(acquire).collect());
+    server.kill();
+    let began = Instant::now();
+    let thread = std::thread::spawn(move || {
+        KEPT.set(kept);
+        drop(dropped); // The client's exit hook is registered last, and so runs before KEPT ends.
+    });
+    thread.join().unwrap();
+    assert!(began.elapsed() < Duration::from_secs(30));
 }

@@ -3,9 +3,11 @@
 use super::{Driver, Inner};
 use crate::core::Core;
 use crate::wire::constants_gen::CLIENT_CLOSE_TIMEOUT_MS;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(CLIENT_CLOSE_TIMEOUT_MS as u64);
 
 /// Ends the client if its runtime shuts down first.
 pub(super) struct RuntimeGuard(pub(super) Arc<Driver>);
@@ -32,6 +34,15 @@ struct Dropped {
 
 thread_local! {
     static DROPPED: RefCell<Dropped> = RefCell::new(Dropped { process: std::process::id(), clients: Vec::new() });
+    /// How much longer this thread may wait as it ends. It has no destructor, so it outlives `DROPPED`.
+    static WAIT_LEFT: Cell<Duration> = const { Cell::new(CLOSE_TIMEOUT) };
+}
+
+/// Waits for the releases of a thread that is ending. All these waits share one time limit.
+fn wait_at_thread_end(driver: &Arc<Driver>, id: u64) {
+    let deadline = Instant::now() + WAIT_LEFT.get();
+    driver.wait_for_releases(id, deadline);
+    WAIT_LEFT.set(deadline.saturating_duration_since(Instant::now()));
 }
 
 impl Dropped {
@@ -54,18 +65,17 @@ impl Drop for Dropped {
         if self.process != std::process::id() {
             return; // A forked child lacks the clients' threads.
         }
-        let deadline = close_deadline();
         for (driver, id) in &self.clients {
             driver
                 .upgrade()
-                .inspect(|driver| driver.wait_for_releases(*id, deadline));
+                .inspect(|driver| wait_at_thread_end(driver, *id));
         }
     }
 }
 
 /// Returns the deadline for a wait for releases that begins now.
 pub(crate) fn close_deadline() -> Instant {
-    Instant::now() + Duration::from_millis(u64::from(CLIENT_CLOSE_TIMEOUT_MS))
+    Instant::now() + CLOSE_TIMEOUT
 }
 
 impl Driver {
@@ -84,7 +94,7 @@ impl Driver {
             .try_with(|dropped| dropped.borrow_mut().add(self, id))
             .is_err()
         {
-            self.wait_for_releases(id, close_deadline()); // The thread is ending already.
+            wait_at_thread_end(self, id); // The thread is ending already.
         }
     }
 
