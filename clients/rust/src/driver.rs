@@ -391,7 +391,16 @@ impl Driver {
 
     /// Appends the queued frames to `output`, and arranges for `waker` to be woken when there are
     /// more. Returns whether the connection is still needed.
-    pub(crate) fn take_output(&self, serial: u64, output: &mut Vec<u8>, waker: &Waker) -> bool {
+    ///
+    /// If a release may be among the frames, they stay queued unless `may_release` agrees. It gets
+    /// the current time.
+    pub(crate) fn take_output(
+        &self,
+        serial: u64,
+        output: &mut Vec<u8>,
+        waker: &Waker,
+        may_release: impl FnOnce(i64) -> bool,
+    ) -> bool {
         let mut inner = lock(&self.inner);
         let Some(connection) = inner.connection_of(serial) else {
             return false;
@@ -399,7 +408,11 @@ impl Driver {
         connection.waker = Some(waker.clone());
         output.append(&mut connection.hello);
         if serial == inner.core.serial() && inner.core.has_output() {
-            inner.core.append_output(output, now_ns());
+            let now_ns = now_ns();
+            if inner.core.has_pending_cleanup() && !may_release(now_ns) {
+                return true;
+            }
+            inner.core.append_output(output, now_ns);
             let timer = inner.timer_to_wake();
             drop(inner);
             timer.into_iter().for_each(Waker::wake);

@@ -1,5 +1,6 @@
 //! Moves bytes between a connection and the core.
 
+use crate::core::requests::NS_PER_MS;
 use crate::driver::Driver;
 use crate::transport::Stream;
 use std::io;
@@ -17,6 +18,8 @@ const READ_BYTES: usize = 32 << 10;
 const HALVED_BYTES: usize = 256;
 /// The largest output buffer that is kept for reuse.
 const KEPT_BYTES: usize = 1 << 20;
+/// If the stream was last found empty longer ago than this, the runtime may have stalled meanwhile.
+const READ_GAP_NS: i64 = 10 * NS_PER_MS;
 
 /// Performs a connection's I/O. Queued frames are written in one batch, and reading continues
 /// during the write.
@@ -37,6 +40,10 @@ pub(crate) struct Pump {
     /// The range of bytes in the buffer that have been received but not yet passed to the core.
     unread: Range<usize>,
     buffer: Box<[u8]>,
+    /// When `refill` last found that the stream had no input.
+    drained_ns: i64,
+    /// Whether the output waits until the stream's input has been read.
+    reads_first: bool,
 }
 
 impl Pump {
@@ -53,6 +60,8 @@ impl Pump {
             yielded: false,
             unread: 0..0,
             buffer: vec![0; READ_BYTES].into(),
+            drained_ns: 0,
+            reads_first: false,
         }
     }
 
@@ -94,6 +103,8 @@ impl Pump {
                     return self.let_callers_run(cx);
                 }
                 self.feed_core(read);
+            } else if self.reads_first && !self.stream.has_input() {
+                self.reads_first = false; // TLS consumed the input, so nothing would wake this task.
             } else if !wrote {
                 return Poll::Pending;
             }
@@ -117,14 +128,28 @@ impl Pump {
 
     /// Refills the output buffer from the core, and arranges for this task to be woken when there
     /// is more to write. Returns whether the connection is still needed.
+    ///
+    /// After a stall, a release waits until the input has been read, which may show that the
+    /// connection has ended. A release that is written to such a connection counts as sent, so its
+    /// resend would take `not_held` for success (REQ-RESEND-RELEASED).
     fn refill(&mut self, cx: &Context<'_>) -> bool {
         self.written = 0;
         self.output.clear();
         if self.output.capacity() > KEPT_BYTES {
             self.output = Vec::new();
         }
+        self.reads_first = false;
+        let may_release = |now_ns| {
+            if now_ns - self.drained_ns > READ_GAP_NS {
+                self.reads_first = !self.unread.is_empty() || self.stream.has_input();
+                if !self.reads_first {
+                    self.drained_ns = now_ns;
+                }
+            }
+            !self.reads_first
+        };
         self.driver
-            .take_output(self.serial, &mut self.output, cx.waker())
+            .take_output(self.serial, &mut self.output, cx.waker(), may_release)
     }
 
     /// Writes as much buffered output as the stream accepts. Returns whether any bytes were

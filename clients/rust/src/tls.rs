@@ -9,6 +9,7 @@ use crate::transport::{describe_io_error, Stream};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -272,6 +273,14 @@ impl Connector {
             )
             .because(error)),
         }
+    }
+}
+
+impl Stream for TlsStream<TcpStream> {
+    fn has_input(&self) -> bool {
+        let (socket, session) = self.get_ref();
+        // rustls wants no more bytes while it has plaintext or a close_notify to deliver.
+        !session.wants_read() || socket.has_input()
     }
 }
 

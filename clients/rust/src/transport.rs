@@ -6,7 +6,9 @@ use crate::core::rounds::Attempt;
 use crate::core::urls::Endpoint;
 use crate::errors::{Error, Kind, Result};
 use crate::secret_file::SecretFile;
+use socket2::SockRef;
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Mutex;
 #[cfg(target_os = "linux")]
@@ -20,9 +22,38 @@ use tokio::net::TcpStream;
 const USER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A connection over any transport.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
+    /// Returns whether data or the end of the connection is waiting to be read. This asks the
+    /// kernel, because tokio knows only what it saw before the runtime was last blocked.
+    fn has_input(&self) -> bool;
+}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+impl Stream for TcpStream {
+    fn has_input(&self) -> bool {
+        is_readable(&self.into())
+    }
+}
+
+#[cfg(unix)]
+impl Stream for tokio::net::UnixStream {
+    fn has_input(&self) -> bool {
+        is_readable(&self.into())
+    }
+}
+
+fn is_readable(socket: &SockRef<'_>) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, NotConnected, TimedOut};
+    // Any other error, such as a sandbox's refusal, must not make the caller wait for input.
+    socket.peek(&mut [MaybeUninit::uninit()]).map_or_else(
+        |error| {
+            matches!(
+                error.kind(),
+                BrokenPipe | ConnectionAborted | ConnectionReset | NotConnected | TimedOut
+            )
+        },
+        |_| true,
+    )
+}
 
 /// Opens connections, using TLS if it is configured.
 #[derive(Default)]
@@ -128,7 +159,7 @@ pub(crate) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>> {
 fn set_options(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(stream).set_tcp_user_timeout(Some(USER_TIMEOUT));
+    let _ = SockRef::from(stream).set_tcp_user_timeout(Some(USER_TIMEOUT));
 }
 
 /// Wraps the I/O error from a failed or closed connection.

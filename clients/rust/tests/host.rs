@@ -6,6 +6,7 @@ mod support;
 
 use std::sync::{mpsc, Mutex};
 use std::time::Duration;
+use support::stalled::expect_losses;
 use support::watchdog::Watchdog;
 use support::{patience, units, Server};
 use ticketing::{blocking, Client, Kind};
@@ -218,4 +219,25 @@ fn an_idle_runtime_sends_a_release_in_its_next_block_on() {
     assert_eq!(server.counts(), (1.0, 0.0));
     runtime.block_on(client.ping()).unwrap();
     server.expect_empty();
+}
+
+/// REQ-SCOPE-REPORT
+#[tokio::test]
+async fn a_release_reports_a_restart_during_a_stall() {
+    expect_losses(&mut Server::start(), Client::builder, |server, _| {
+        server.start_again()
+    })
+    .await;
+}
+
+/// REQ-SCOPE-REPORT
+#[test]
+fn a_blocking_block_reports_a_restart() {
+    let mut server = Server::start();
+    let client = blocking::Client::connect(&server.url).unwrap();
+    let left = client.acquire("k").lease(HOUR).with_ticket(|_| {
+        server.start_again();
+        Ok::<(), ticketing::Error>(())
+    });
+    assert_eq!(left.unwrap_err().kind(), Kind::Lost);
 }

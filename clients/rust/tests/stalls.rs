@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
+use support::stalled::expect_losses;
 use support::{patience, units, Server};
 use ticketing::{Client, Result};
 use tokio::runtime::{Builder, Runtime};
@@ -183,4 +184,19 @@ async fn a_silent_server_times_out_although_the_program_keeps_stalling() {
     }
     let error = connecting.await.unwrap().unwrap_err();
     assert!(error.to_string().contains("no greeting"), "{error}");
+}
+
+/// REQ-SCOPE-REPORT: the server can't report the loss, because it has closed the idle connection.
+#[tokio::test]
+async fn a_release_reports_a_loss_during_a_long_stall() {
+    expect_losses(
+        &mut strict_server(),
+        Client::builder,
+        |server, reference| {
+            server.expect_no_connections();
+            let other = ticketing::blocking::Client::connect(&server.url).unwrap();
+            other.adopt(reference).call().unwrap().release().unwrap();
+        },
+    )
+    .await;
 }

@@ -10,6 +10,7 @@ use rustls::server::Acceptor;
 use rustls::NamedGroup;
 use std::process::Command;
 use std::sync::mpsc;
+use support::stalled::expect_losses;
 use support::{patience, Folder, Server};
 use ticketing::{Client, Kind, Tls};
 use tokio_rustls::LazyConfigAcceptor;
@@ -359,4 +360,18 @@ async fn x25519_is_offered_first_unless_the_provider_is_the_programs() {
         let names: Vec<_> = groups.iter().map(|group| group.name()).collect();
         assert_eq!(offered, names);
     }
+}
+
+/// REQ-SCOPE-REPORT
+#[tokio::test]
+async fn a_release_reports_a_restart_during_a_stall() {
+    let authority = Authority::new();
+    let (cert, key) = authority.sign("server");
+    let files = ["--tls-cert", &cert, "--tls-key", &key];
+    let mut server = Server::with(&[&["--listen", "127.0.0.1:0"], &files[..]].concat(), &[]);
+    let builder = || Client::builder().tls(Tls::new().ca_file(authority.cert()));
+    expect_losses(&mut server, builder, |server, _| {
+        server.start_again_with(&files)
+    })
+    .await;
 }

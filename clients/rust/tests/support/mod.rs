@@ -2,6 +2,7 @@
 
 #![allow(dead_code)] // Each test binary uses only part of this module.
 
+pub mod stalled;
 pub mod watchdog;
 
 use std::collections::HashMap;
@@ -121,9 +122,19 @@ impl Server {
 
     /// Kills the server and restarts it on the same port.
     pub fn start_again(&mut self) {
+        self.start_again_with(&[]);
+    }
+
+    pub fn start_again_with(&mut self, arguments: &[&str]) {
         self.kill();
-        let listen = self.ready["listen"].clone();
-        let mut again = Self::with(&["--listen", &listen], &[]);
+        // With a fixed port, the status page would get its default port, which tests can't share.
+        let listen = [
+            "--listen",
+            &self.ready["listen"],
+            "--http-listen",
+            "127.0.0.1:0",
+        ];
+        let mut again = Self::with(&[&listen, arguments].concat(), &[]);
         std::mem::swap(self, &mut again);
     }
 
@@ -139,8 +150,7 @@ impl Server {
             .unwrap_or(0.0)
     }
 
-    /// Returns the number of tickets and waiters on the server.
-    pub fn counts(&self) -> (f64, f64) {
+    fn metrics(&self) -> String {
         let http = &self.ready["http-listen"];
         let address = http.as_str();
         let mut stream =
@@ -151,6 +161,23 @@ impl Server {
         let mut page = String::new();
         stream.read_to_string(&mut page).expect("an answer");
         assert!(page.contains("ticketing_tickets"), "{page}");
+        page
+    }
+
+    /// Waits until the server has closed all its clients' connections.
+    pub fn expect_no_connections(&self) {
+        let deadline = Instant::now() + patience();
+        let is_open =
+            |line: &str| line.starts_with("ticketing_connections{") && !line.ends_with(" 0");
+        while self.metrics().lines().any(is_open) {
+            assert!(Instant::now() < deadline, "a connection is still open");
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Returns the number of tickets and waiters on the server.
+    pub fn counts(&self) -> (f64, f64) {
+        let page = self.metrics();
         let states = ["attached", "held_back", "detached"];
         let waiters = states
             .map(|state| self.metric(&page, &format!("ticketing_waiters{{state=\"{state}\"}}")));
