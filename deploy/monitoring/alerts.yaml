@@ -26,6 +26,19 @@ groups:
         annotations:
           summary: Prometheus can't reach {{ $labels.instance }}, or any other node of its cluster.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#no-server-answers
+      - alert: TicketingClusterMissing
+        # A target that service discovery has dropped has no "up", so TicketingUnreachable misses it. A target that is still listed
+        # counts for every id that it has had, because a restore changes the id.
+        expr: >-
+          max by (job, cluster_id) (last_over_time(ticketing_raft_cluster_info{cluster_id!=""}[1h]))
+          unless on (job, cluster_id) (last_over_time(ticketing_raft_cluster_info[1h]) and on (job, instance) up)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Prometheus no longer has a target for any node of the cluster {{ $labels.cluster_id }}.
+          description: This alert ends by itself after an hour, even if the cluster is still gone. A planned removal fires it too.
+          runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#a-cluster-has-vanished
       - alert: TicketingGrantsPaused
         expr: ticketing_grants_paused_seconds > 0 unless on (job, instance) ticketing_raft_is_leader == 0
         for: 1m

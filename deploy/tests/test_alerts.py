@@ -202,6 +202,66 @@ def test_a_long_hold_is_reported_once_switched_on(
     expect(series, firing, tmp_path, "alerts.yaml", "alerts-long-holds.yaml")
 
 
+def life(instance: str, minutes: str) -> Series:
+    """Return the series of a target, from one character a minute. The last one lasts for ever.
+
+    A letter is the node's cluster id, and `?` an empty id. During a `-` the node is down, and
+    during a `.` service discovery doesn't list it.
+    """
+
+    def samples(value_of: dict[str, str]) -> str:
+        values = [value_of.get(it, "stale") for it in minutes.ljust(MINUTES, minutes[-1])]
+        return " ".join(values)
+
+    ids = set(minutes) - set("-.")
+    found = {name("up", instance): samples(dict.fromkeys(ids, "1") | {"-": "0"})}
+    for it in ids:
+        labels = f'cluster_id="{it.strip("?")}"'
+        found[name("ticketing_raft_cluster_info", instance, labels)] = samples({it: "1"})
+    return found
+
+
+MINUTES = 75
+LIVES: dict[str, tuple[list[str], range]] = {
+    "a cluster is dropped": (["bbb."] * 3, range(4, 62)),
+    "a durable single server is dropped": (["bbb."], range(4, 62)),
+    "a cluster is dropped for two minutes": (["bbb..b"] * 3, range(4, 5)),
+    "a cluster is restored at new addresses": (["bbb."] * 3 + ["...c"] * 3, range(4, 62)),
+    "discovery misses one scrape": (["bbb.b"] * 3, range(0)),
+    "each node restarts": (["bb--b", "bbbb--b", "bbbbbb--b"], range(0)),
+    "each node restarts at a new address": (
+        ["bb.", "bbbb.", "bbbbbb.", "...b", ".....b", ".......b"],
+        range(0),
+    ),
+    "a node is replaced": (["bb--?b", "b", "b"], range(0)),
+    "a node is replaced at a new address": (["bb-.", "b", "b", "....?b"], range(0)),
+    "a cluster is restored on the same targets": (["bb---c", "bb----?c", "bb----?c"], range(0)),
+    "a cluster is down, but still listed": (["bbb-"] * 3, range(0)),
+    "a node that never joined is dropped": (["???."], range(0)),
+}
+"""What happens to each target, and the minutes in which TicketingClusterMissing must fire."""
+
+
+@pytest.mark.parametrize("case", LIVES)
+def test_a_cluster_that_discovery_drops_is_reported_for_an_hour(case: str, tmp_path: Path) -> None:
+    targets, firing = LIVES[case]
+    series = life("other", "a")
+    for number, minutes in enumerate(targets):
+        series |= life(f"node{number}", minutes)
+    alerts = 'ALERTS{alertname="TicketingClusterMissing", alertstate="firing"}'
+    checks = [
+        {
+            "expr": f"count by (cluster_id) ({alerts})",
+            "eval_time": f"{minute}m",
+            "exp_samples": [{"labels": '{cluster_id="b"}', "value": 1}] * (minute in firing),
+        }
+        # Whether a range includes its first instant depends on the version of Prometheus.
+        for minute in range(MINUTES)
+        if minute != 62
+    ]
+    evaluate(series, checks, tmp_path, "alerts.yaml")
+
+
 def expect(series: Series, firing: dict[str, int], tmp_path: Path, *files: str) -> None:
     """Check which alerts fire after ten minutes, beside a healthy cluster."""
     check = {
@@ -212,8 +272,12 @@ def expect(series: Series, firing: dict[str, int], tmp_path: Path, *files: str) 
             for alert, count in firing.items()
         ],
     }
-    inputs = [{"series": key, "values": text} for key, text in (cluster("a") | series).items()]
-    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}]
+    evaluate(cluster("a") | series, [check], tmp_path, *files)
+
+
+def evaluate(series: Series, checks: list[dict], tmp_path: Path, *files: str) -> None:
+    inputs = [{"series": key, "values": text} for key, text in series.items()]
+    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": checks}]
     path = tmp_path / "cases.json"
     rules = [str(DEPLOY / "monitoring" / file) for file in files]
     path.write_text(json.dumps({"rule_files": rules, "tests": tests}))

@@ -9,12 +9,12 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import pytest
 import yaml
-from hosts import WAIT_S, Site, eventually
+from hosts import WAIT_S, Host, Site, eventually
 from runbooks import Reader
 from ticketing_conformance.time_scale import TIME_SCALE
 
@@ -53,12 +53,20 @@ class Prometheus:
         config["rule_files"] += more_files
         for name in config["rule_files"]:
             (site.client_host.home / name).write_text(faster((MONITORING / name).read_text()))
+        self._config = config
         (site.client_host.home / "prometheus.yml").write_text(yaml.safe_dump(config))
         site.client_host.run(
             "prometheus --config.file prometheus.yml --storage.tsdb.path samples"
-            " --web.listen-address 127.0.0.1:9090 > prometheus.log 2>&1 &"
+            " --web.listen-address 127.0.0.1:9090 > prometheus.log 2>&1 & echo $! > prometheus.pid"
         )
         self.wait_for("count(count_over_time(ticketing_ready[5m]) >= 2) == 3")
+
+    def scrape(self, hosts: Sequence[Host]) -> None:
+        """Replace the targets, as service discovery would."""
+        (job,) = self._config["scrape_configs"]
+        job["static_configs"] = [{"targets": [f"{host.name}:5228" for host in hosts]}]
+        (self._client_host.home / "prometheus.yml").write_text(yaml.safe_dump(self._config))
+        self._client_host.run("kill -HUP $(cat prometheus.pid)")
 
     def _get(self, path: str, query: str = "") -> Any:
         curl = f"curl --fail -sG --data-urlencode 'query={query}' 127.0.0.1:9090/api/v1/{path}"

@@ -183,6 +183,28 @@ def test_a_transfer_gets_around_a_blocked_leader(
     assert prometheus.fired("critical") == {"TicketingLeaderUnreachable"}
 
 
+@follows(f"{PAGE}#a-cluster-has-vanished")
+def test_a_cluster_that_is_no_longer_scraped_is_reported(site: Site, reader: Reader) -> None:
+    hosts = site.cluster()
+    other = site.single()
+    site.use(hosts)
+    prometheus = Prometheus(site, reader)
+    prometheus.scrape([*hosts, other])
+    prometheus.wait_for("count(count by (cluster_id) (ticketing_raft_cluster_info)) == 2")
+
+    prometheus.scrape([other])
+    alert = prometheus.expect("TicketingClusterMissing")
+    assert hosts[0].status()["node"]["cluster_id"] in alert["summary"]
+    assert alert["runbook_url"].endswith(f"{PAGE}#a-cluster-has-vanished")
+    (query,) = reader.blocks(f"{PAGE}#a-cluster-has-vanished")
+    prometheus.wait_for(f"count({reader.use(query)}) == 3")
+    site.client_host.run("ticketing check")
+
+    prometheus.scrape([*hosts, other])
+    prometheus.expect_end("TicketingClusterMissing")
+    assert prometheus.fired("critical") == {"TicketingClusterMissing"}
+
+
 @follows(f"{PAGE}#the-nodes-are-too-far-apart")
 def test_a_long_round_trip_warns_first_and_then_pages(site: Site, reader: Reader) -> None:
     hosts = [site.add(slot) for slot in range(3)]
