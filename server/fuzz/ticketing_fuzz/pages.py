@@ -151,6 +151,7 @@ def seeds() -> Iterator[bytes]:
     ]
     requests += [
         b"GET /healthz HTTP/1.0\r\n\r\n",
+        b"OPTIONS /readyz HTTP/1.0\r\n\r\n",
         b"GET /healthz HTTP/1.1\r\n\r\n",
         b"GET /healthz HTTP/1.1\r\nHost: [::1]:80\r\nConnection: close\r\n\r\n",
         b"POST / HTTP/1.1\r\n" + head + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",

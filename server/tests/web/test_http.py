@@ -23,6 +23,7 @@ class TestPages:
         pages.state.draining = True
         assert pages.get("/healthz").status == 200
         assert pages.get("/readyz").status == 503
+        assert pages.get("/readyz", method="OPTIONS").status == 503
 
     def test_the_console_loads_nothing_from_other_hosts(self) -> None:
         assets = load_assets()

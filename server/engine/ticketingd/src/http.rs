@@ -14,6 +14,7 @@ const HEADER_BYTES_MAX: usize = 16_384;
 const HEADERS_MAX: usize = 100;
 /// A request with one of these headers may have come from another machine, through a proxy.
 const FORWARDED: [&str; 3] = ["forwarded", "x-forwarded-for", "x-real-ip"];
+const PROBES: [&str; 2] = ["/healthz", "/readyz"];
 pub const OK: &str = "200 OK";
 pub const BAD_REQUEST: &str = "400 Bad Request";
 const UNAUTHORIZED: &str = "401 Unauthorized";
@@ -200,6 +201,7 @@ fn admit_reader(guard: &Guard, request: &GuardedRequest, is_local: bool) -> Resu
 pub struct Request {
     pub page: Page,
     pub wants_body: bool,
+    is_probe: bool,
 }
 
 /// Parse the bytes that a peer has sent so far. Return None if more are needed.
@@ -218,7 +220,13 @@ pub fn parse(data: &[u8]) -> Option<Request> {
     Some(Request {
         page,
         wants_body: head.method != Some("HEAD"),
+        is_probe: PROBES.contains(&path_and_query(&head).0),
     })
+}
+
+fn path_and_query<'a>(head: &httparse::Request<'_, 'a>) -> (&'a str, &'a str) {
+    let target = head.path.unwrap_or_default();
+    target.split_once('?').unwrap_or((target, ""))
 }
 
 fn route(head: &httparse::Request) -> Page {
@@ -234,12 +242,13 @@ fn route(head: &httparse::Request) -> Page {
         return Page::Error("413 Content Too Large", "The request must not have a body.");
     }
     let is_reading = matches!(head.method, Some("GET" | "HEAD"));
-    let target = head.path.unwrap_or_default();
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (path, query) = path_and_query(head);
     match (path, Guarded::at(path)) {
-        ("/healthz" | "/readyz" | "/metrics", _) if !is_reading => {
-            Page::Error(WRONG_METHOD.0, WRONG_METHOD.1)
+        // HAProxy's health check sends OPTIONS by default.
+        _ if PROBES.contains(&path) && !is_reading && head.method != Some("OPTIONS") => {
+            Page::Error(WRONG_METHOD.0, "Use GET, HEAD or OPTIONS.")
         }
+        ("/metrics", _) if !is_reading => Page::Error(WRONG_METHOD.0, WRONG_METHOD.1),
         ("/healthz", _) => Page::Health,
         ("/readyz", _) => match Parameters(query).number("wait_for_peers_s") {
             Ok(wait_s) => Page::Readiness(wait_s.unwrap_or(0)),
@@ -296,6 +305,7 @@ impl Request {
     ) -> Vec<u8> {
         let (methods, realm) = match self.page {
             Page::Guarded(Guarded::Action(_), _) => ("POST", "ticketing-admin"),
+            _ if self.is_probe => ("GET, HEAD, OPTIONS", "ticketing"),
             _ => ("GET, HEAD", "ticketing"),
         };
         let challenge = (status == UNAUTHORIZED)

@@ -7,7 +7,7 @@ import ipaddress
 import re
 import socket
 from collections.abc import Callable, Coroutine, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 from urllib.parse import parse_qsl
 
@@ -16,7 +16,8 @@ from ticketing_server.web.assets import Asset, load_assets
 from ticketing_server.web.metrics import MetricsPage, ServerState
 
 _PATHS = ("/", "/metrics", "/healthz", "/readyz", "/status")
-_OPEN = ("/metrics", "/healthz", "/readyz")
+_PROBES = ("/healthz", "/readyz")
+_OPEN = ("/metrics", *_PROBES)
 """Paths used by metrics scrapers and health probes.
 
 These paths reveal no lock keys, so they are exempt from the Host header check.
@@ -118,6 +119,8 @@ class Site:
                 " localhost, this machine's name or an IP address, or add the name with"
                 " --http-host.",
             )
+        if path in _PROBES:
+            return self._probe(path, request)
         name = path.removeprefix(_CONSOLE) if path.startswith(_CONSOLE) else ""
         if name in self.actions.names:
             if request.method != "POST":
@@ -138,11 +141,17 @@ class Site:
         if path == "/metrics":
             content_type, body = self.metrics.render(request.headers.get("accept", ""))
             return Response(200, body, content_type)
-        if path == "/healthz":
-            return Response(200, b"ok\n")
-        if path == "/readyz":
-            return self._readiness(request.query.get("wait_for_peers_s", "").strip() or "0")
         return self._check_token(request) or Response(200, self.status(), "application/json")
+
+    def _probe(self, path: str, request: Request) -> Response:
+        # HAProxy's health check sends OPTIONS by default.
+        if request.method not in ("GET", "HEAD", "OPTIONS"):
+            response = refused(405, "Use GET, HEAD or OPTIONS.")
+        elif path == "/healthz":
+            response = Response(200, b"ok\n")
+        else:
+            response = self._readiness(request.query.get("wait_for_peers_s", "").strip() or "0")
+        return replace(response, headers=(("Allow", "GET, HEAD, OPTIONS"),))
 
     def _readiness(self, wait_s: str) -> Response:
         if not re.fullmatch("[0-9]{1,10}", wait_s) or int(wait_s) >= 1 << 32:

@@ -153,6 +153,19 @@ def test_nothing_can_be_changed(pages: Pages, method: str) -> None:
     assert ("Allow", "GET, HEAD") in answer.headers
 
 
+def test_only_the_probes_answer_options(pages: Pages) -> None:
+    """HAProxy's health check sends OPTIONS unless it is given a method."""
+    for path, status in (("/healthz", 200), ("/readyz", 200), ("/readyz?wait_for_peers_s=x", 400)):
+        answer, refusal = pages.get(path, method="OPTIONS"), pages.get(path, method="POST")
+        assert (answer.status, answer.body) == (status, pages.get(path).body)
+        assert (refusal.status, refusal.body) == (405, b"Use GET, HEAD or OPTIONS.\n")
+        for each in (answer, refusal):
+            assert ("Allow", "GET, HEAD, OPTIONS") in each.headers
+    for path in ("/metrics", "/", "/console/keys"):
+        refusal = pages.get(path, method="OPTIONS")
+        assert (refusal.status, dict(refusal.headers)["Allow"]) == (405, "GET, HEAD")
+
+
 def test_a_query_is_ignored(pages: Pages) -> None:
     assert pages.get("/status?x=1").status == 200
 
