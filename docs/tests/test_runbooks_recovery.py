@@ -26,6 +26,7 @@ from runbooks import (
 
 pytestmark = pytest.mark.slow
 UNDO = "backup.md#undo-a-stop"
+SET_BACK = "backup.md#if-a-single-server-was-set-back"
 
 
 @on(EMERGENCY)
@@ -136,6 +137,23 @@ def test_the_pause_of_a_single_server_is_shortened(site: Site, reader: Reader) -
     server.wait_until_ready()
     assert 0 < pause_s(site) <= 60
     assert server.status()["tickets"] == 1
+
+
+@follows(SET_BACK)
+def test_an_older_copy_of_a_single_server_grants_no_held_key(site: Site, reader: Reader) -> None:
+    server = site.single()
+    site.take("in-the-copy")
+    server.run("systemctl stop ticketing; cp -a /var/lib/ticketing copy; systemctl start ticketing")
+    server.wait_until_ready()
+    highest = site.take("forgotten", "--lease 30s") + HOUR_OF_TOKENS
+    server.crash()
+    server.run("rm -r /var/lib/ticketing; cp -a copy /var/lib/ticketing")
+
+    choose(reader, server, highest)
+    assert "nothing for 30s" in reader.run(*reader.blocks(SET_BACK), server)
+    assert site.is_paused("forgotten")
+    assert site.take("forgotten") > highest
+    assert site.is_refused("in-the-copy")
 
 
 def test_an_old_majority_exits_once_its_successor_has_granted(site: Site, reader: Reader) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import time
 from pathlib import Path
@@ -146,17 +147,60 @@ def test_files_that_root_restores_belong_to_the_owner_of_the_directory(
     assert precious.stat().st_uid == 0
 
 
-def test_recover_needs_the_directory_of_a_cluster_node(
-    program: list[str], tool: Tool, tmp_path: Path
-) -> None:
+def test_recover_needs_a_data_directory(tool: Tool, tmp_path: Path) -> None:
     nowhere = str(tmp_path / "nowhere")
     assert tool.refusal(DIRECTORY, "recover", "--data-dir", nowhere) == (
         f"{nowhere!a} is not a data directory; --data-dir must belong to a stopped node"
     )
     assert not Path(nowhere).exists()
+
+
+def test_a_single_server_is_recovered_only_with_a_grace_or_during_a_pause(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
     alone = str(tmp_path / "alone")
-    with Server(program, data_dir=alone):
-        pass
-    assert tool.refusal(DIRECTORY, "recover", "--data-dir", alone, "--yes") == (
-        f"{alone!a} belongs to a server without a cluster; just start it"
+    with Server(program, data_dir=alone) as server, ticketing.sync.connect(server.url) as client:
+        client.acquire("key").release()
+    recover = ("recover", "--data-dir", alone)
+    refusal = (
+        f"{alone!a} belongs to a server without a cluster. If it has the server's latest state,"
+        " just start it. If it is an older copy, it may lack tickets, so recover it with"
+        " --restart-grace and --tokens-above"
     )
+    dry_run = (
+        r"the server has 0 tickets as of entry \d+ of term \d+\. First make sure that no server"
+        r" runs on another copy of this directory, because both could grant the same locks\. Then"
+        r" add --yes"
+    )
+    for words in ([], ["--yes"], ["--yes", "--tokens-above", "7"]):
+        assert tool.refusal(DIRECTORY, *recover, *words) == refusal
+    before = {path: path.read_bytes() for path in Path(alone).iterdir()}
+    assert re.fullmatch(dry_run, tool.refusal(USAGE, *recover, "--restart-grace", "1h"))
+    assert {path: path.read_bytes() for path in Path(alone).iterdir()} == before
+
+    assert tool.from_json(*recover, "--yes", "--restart-grace", "0")["restart_grace_ms"] == 0
+    assert tool.refusal(DIRECTORY, *recover, "--yes") == refusal
+
+    tool.output(*recover, "--yes", "--restart-grace", "1h")
+    assert re.fullmatch(dry_run, tool.refusal(USAGE, *recover))
+    assert tool.from_json(*recover, "--yes")["restart_grace_ms"] == 86_400_000
+
+
+@pytest.mark.slow
+def test_a_recovered_copy_waits_for_the_leases_that_it_lacks(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
+    original, copy, lease_s = str(tmp_path / "original"), str(tmp_path / "copy"), 4
+    with Server(program, data_dir=original) as server, ticketing.sync.connect(server.url) as client:
+        client.acquire("key").release()
+    shutil.copytree(original, copy)
+    with Server(program, data_dir=original) as server, ticketing.sync.connect(server.url) as client:
+        # The margin is beyond any token that the clock would give.
+        above = client.acquire("key", lease=lease_s).token + 10**14
+    words = ("--restart-grace", f"{lease_s}s", "--tokens-above", str(above), "--yes")
+    text = tool.output("recover", "--data-dir", copy, *words)
+    assert text.endswith(how_to_start(tool, f"--data-dir {copy}"))
+    started_s = time.monotonic()
+    with Server(program, data_dir=copy) as server, ticketing.sync.connect(server.url) as client:
+        assert client.acquire("key", wait_timeout=WAIT_S).token > above
+        assert time.monotonic() >= started_s + lease_s

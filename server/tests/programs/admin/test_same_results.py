@@ -40,10 +40,12 @@ REFUSED = [
     ("0985f19c/cluster/0", "recover"),
     ("0985f19c/cluster/2", "grow"),
     ("0985f19c/durable", "recover --yes"),
+    ("0985f19c/durable", f"recover {GUARDS}"),
 ]
 MORE_CASES = [
     ("0985f19c/backup", f"restore --slots 5 --slot 4 {GUARDS}"),
     ("0985f19c/backup", "restore --restart-grace 0 --tokens-above 1"),
+    ("0985f19c/durable", f"recover --yes {GUARDS}"),
     *REFUSED,
     *(
         (str(path.relative_to(FIXTURES)).removesuffix(".tar.gz") + "/0", f"recover --yes {grace}")

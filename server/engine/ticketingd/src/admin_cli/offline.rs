@@ -91,6 +91,8 @@ pub fn restore(options: &Options) -> Result<String, Error> {
 }
 
 /// Create a new cluster from a surviving node after a permanent loss of quorum.
+///
+/// For a single server, change its pause, or make an older copy of its directory safe to start.
 pub fn recover(options: &Options) -> Result<String, Error> {
     let path = &options.data_dir;
     must_exist(path)?;
@@ -103,10 +105,14 @@ pub fn recover(options: &Options) -> Result<String, Error> {
         let mut start = replay(opened, path)?;
         let slots = start.meta.configuration.slots;
         let refusal = |why| Exit::Directory.because(quoted(path) + why);
-        // A paused server is recovered only to change its pause.
-        if slots == 1 && founding::pause_left_ms(&start.replica) == 0 {
+        // Only the operator knows whether this is an older copy. If it isn't, the default grace
+        // would stop grants for nothing.
+        let is_paused = founding::pause_left_ms(&start.replica) > 0;
+        if slots == 1 && options.restart_grace_ms.is_none() && !is_paused {
             return Err(refusal(
-                " belongs to a server without a cluster; just start it",
+                " belongs to a server without a cluster. If it has the server's latest state, \
+                 just start it. If it is an older copy, it may lack tickets, so recover it with \
+                 --restart-grace and --tokens-above",
             ));
         }
         let slot = start
@@ -120,15 +126,7 @@ pub fn recover(options: &Options) -> Result<String, Error> {
                 )
             })?;
         if !options.yes {
-            let tickets = start.replica.table.tickets.len();
-            let Snapshot { index, term, .. } = start.meta;
-            return Err(Exit::Usage.because(format!(
-                "the node of slot {slot} has {tickets} tickets as of entry {index} of term \
-                 {term}; use the node with the highest term, and among those the highest entry. \
-                 First stop all other nodes and keep them from starting again, because the old \
-                 and the new cluster could grant the same locks. Then add --yes. To practise, \
-                 {DRILL}"
-            )));
+            return Err(Exit::Usage.because(start.dry_run(slot)));
         }
         start.prepare(options)?;
         let succession = stored_succession(opened).map_err(|error| failure(path, error))?;
@@ -190,6 +188,25 @@ impl Start {
             replica,
             grace_ms: None,
         })
+    }
+
+    /// Return what `recover` says without --yes.
+    fn dry_run(&self, slot: u8) -> String {
+        let tickets = self.replica.table.tickets.len();
+        let Snapshot { index, term, .. } = self.meta;
+        let state = format!("{tickets} tickets as of entry {index} of term {term}");
+        if self.meta.configuration.slots == 1 {
+            return format!(
+                "the server has {state}. First make sure that no server runs on another copy of \
+                 this directory, because both could grant the same locks. Then add --yes"
+            );
+        }
+        format!(
+            "the node of slot {slot} has {state}; use the node with the highest term, and among \
+             those the highest entry. First stop all other nodes and keep them from starting \
+             again, because the old and the new cluster could grant the same locks. Then add \
+             --yes. To practise, {DRILL}"
+        )
     }
 
     /// Guard against the tickets that the state may lack.

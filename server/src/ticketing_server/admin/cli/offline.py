@@ -89,16 +89,22 @@ def restore(options: Namespace) -> str:
 
 
 def recover(options: Namespace) -> str:
-    """Create a new cluster from a surviving node after a permanent loss of quorum."""
+    """Create a new cluster from a surviving node after a permanent loss of quorum.
+
+    For a single server, change its pause, or make an older copy of its directory safe to start.
+    """
     path: Path = options.data_dir
     _must_exist(path)
     with _opened(path) if options.yes else _opened_untouched(path) as opened:
         meta, replica = _replay(opened, path)
         slots = meta.configuration.slots
-        # A paused server is recovered only to change its pause.
-        if slots == 1 and not founding.pause_left_ms(replica):
+        # Only the operator knows whether this is an older copy. If it isn't, the default grace
+        # would stop grants for nothing.
+        if slots == 1 and options.restart_grace is None and not founding.pause_left_ms(replica):
             raise AdminError(
-                f"{str(path)!a} belongs to a server without a cluster; just start it",
+                f"{str(path)!a} belongs to a server without a cluster. If it has the server's"
+                " latest state, just start it. If it is an older copy, it may lack tickets, so"
+                " recover it with --restart-grace and --tokens-above",
                 DIRECTORY,
             )
         members = meta.configuration.members
@@ -111,14 +117,7 @@ def recover(options: Namespace) -> str:
                 DIRECTORY,
             )
         if not options.yes:
-            raise AdminError(
-                f"the node of slot {slot} has {replica.table.counts().tickets} tickets as of entry"
-                f" {meta.index} of term {meta.term}; use the node with the highest term, and among"
-                " those the highest entry. First stop all other nodes and keep them from starting"
-                " again, because the old and the new cluster could grant the same locks. Then add"
-                f" --yes. To practise, {_DRILL}",
-                USAGE,
-            )
+            raise AdminError(_dry_run(meta, replica, slot), USAGE)
         grace_ms = _prepare(replica, options)
         founded = _found(opened, meta, replica, slot, slots, grace_ms, replaces=True)
         remove_stop_files(opened.store.directory)
@@ -155,6 +154,22 @@ def not_a_data_directory(path: Path) -> AdminError:
     """Return the error for a path that has no node's files."""
     advice = dangling_link(path) or "--data-dir must belong to a stopped node"
     return AdminError(f"{str(path)!a} is not a data directory; {advice}", DIRECTORY)
+
+
+def _dry_run(meta: Snapshot, replica: Replica, slot: int) -> str:
+    """Return what `recover` says without --yes."""
+    state = f"{replica.table.counts().tickets} tickets as of entry {meta.index} of term {meta.term}"
+    if meta.configuration.slots == 1:
+        return (
+            f"the server has {state}. First make sure that no server runs on another copy of this"
+            " directory, because both could grant the same locks. Then add --yes"
+        )
+    return (
+        f"the node of slot {slot} has {state}; use the node with the highest term, and among those"
+        " the highest entry. First stop all other nodes and keep them from starting again, because"
+        " the old and the new cluster could grant the same locks. Then add --yes. To practise,"
+        f" {_DRILL}"
+    )
 
 
 def _must_exist(path: Path) -> None:
