@@ -11,14 +11,20 @@ from ticketing._wire import handshake
 from tools.testing.scripted_server import read_frame
 
 GREETING = c.GREETING_MAGIC + bytes([4, 4, 0, 255]) + bytes(16)
+FOLLOWERS_GREETING = c.GREETING_MAGIC + bytes([4, 4, c.MODE_CLUSTER, 1]) + bytes(16)
 
 
-def welcome(connection: socket.socket, secret: bytes = b"") -> None:
-    """Perform the server's side of the handshake, authenticating with `secret`."""
-    connection.sendall(GREETING)
+def welcome(connection: socket.socket, secret: bytes = b"", leader: bytes = b"") -> None:
+    """Perform the server's side of the handshake, authenticating with `secret`.
+
+    With a `leader`, the server is a follower that names this address.
+    """
+    role = c.ROLE_FOLLOWER if leader else c.ROLE_STANDALONE
+    greeting = FOLLOWERS_GREETING if leader else GREETING
+    connection.sendall(greeting)
     hello = read_frame(connection)
     assert hello[0] == c.OP_HELLO
     nonce = hello[3 + 13 : 3 + 29]
-    proof = handshake.server_proof(secret, GREETING, nonce, 0, 5, bytes(32), b"")
-    fields = {"role": 0, "keepalive_s": 5, "fingerprint": bytes(32), "proof": proof}
-    connection.sendall(encode("server", "welcome", {**fields, "leader": b""}))
+    proof = handshake.server_proof(secret, greeting, nonce, role, 5, bytes(32), leader)
+    fields = {"role": role, "keepalive_s": 5, "fingerprint": bytes(32), "proof": proof}
+    connection.sendall(encode("server", "welcome", {**fields, "leader": leader}))

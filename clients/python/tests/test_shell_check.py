@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import select
 import signal
 import socket
 import ssl
@@ -211,6 +212,61 @@ def test_paused_grants_are_detected_on_a_server_without_inspect(check: Check) ->
     with ScriptedServer(script) as old:
         code, found = check(old.url)
     assert (code, column(found, "failed_step")) == (69, ["pause"])
+
+
+class Balancer(ScriptedServer):
+    """Gives its first connections to a follower that names the balancer, and the rest to `then`."""
+
+    def __init__(self, followers: int, then: Callable[[socket.socket], None]) -> None:
+        super().__init__(self._pick)
+        self._followers, self._then = followers, then
+        self.connections = 0
+
+    def _pick(self, connection: socket.socket) -> None:
+        self.connections += 1
+        if self.connections <= self._followers:
+            welcome(connection, leader=f"127.0.0.1:{self.port}".encode())
+        else:
+            self._then(connection)
+
+
+def pass_on(connection: socket.socket, server: ServerThread) -> None:
+    with socket.create_connection(server.address) as onward:
+        other = {connection: onward, onward: connection}
+        while ready := select.select(list(other), [], [], LONG)[0]:
+            if not (data := ready[0].recv(4096)):
+                return
+            other[ready[0]].sendall(data)
+
+
+@pytest.mark.parametrize("followers", [1, c.CLIENT_EXTRA_ROUNDS_MAX])
+def test_behind_a_load_balancer_the_check_connects_until_it_meets_the_leader(
+    server: ServerThread, check: Check, monkeypatch: pytest.MonkeyPatch, followers: int
+) -> None:
+    monkeypatch.setattr(c, "CLIENT_EXTRA_ROUND_DELAY_MS", 0)
+    with Balancer(followers, lambda connection: pass_on(connection, server)) as balancer:
+        code, found = check(balancer.url)
+    assert (code, found["warnings"], column(found, "grant")) == (0, [], ["released"])
+    assert balancer.connections == followers + 1
+
+
+def test_a_load_balancer_that_picks_only_followers_is_blamed(
+    check: Check, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(c, "CLIENT_EXTRA_ROUND_DELAY_MS", 0)
+    with Balancer(100, welcome) as balancer:
+        code, found = check(balancer.url)
+    assert (code, column(found, "role")) == (69, ["follower"])
+    assert balancer.connections == 1 + c.CLIENT_EXTRA_ROUNDS_MAX
+    (problem,) = found["problems"]
+    assert "31 connections" in problem
+    assert "round robin" in problem
+
+
+def test_a_row_behind_a_load_balancer_shows_only_the_last_connection(check: Check) -> None:
+    with Balancer(1, lambda _: None) as balancer:
+        code, found = check(balancer.url)
+    assert (code, column(found, "failed_step"), column(found, "role")) == (69, ["greeting"], [None])
 
 
 def test_an_overloaded_server_fails_the_check(check: Check) -> None:

@@ -9,7 +9,7 @@ import sys
 from ticketing._cli.calls import InterruptedBy, interrupt_on_signals
 from ticketing._cli.outcomes import Exit, escaped, report, say, shown
 from ticketing._cli.requests import CheckRequest
-from ticketing._cli.survey import Row, Survey
+from ticketing._cli.survey import CONNECTIONS_MAX, Row, Survey
 from ticketing._core.urls import Endpoint
 from ticketing._wire import constants_gen as c
 from ticketing.errors import AuthError, ConnectionFailedError, TicketingError
@@ -95,12 +95,18 @@ def _judge(rows: list[Row]) -> tuple[list[TicketingError], list[str]]:
     if text := _separate_services(rows):
         problems.append(ConnectionFailedError(text))
     if not problems and not any(row.grant == "released" for row in rows):
-        text = (
-            "no address granted the key: the leader is changing, or its --advertise setting leads"
-            " to a follower"
-        )
-        problems.append(ConnectionFailedError(text))
+        problems.append(ConnectionFailedError(f"no address granted the key: {_why_no_grant(rows)}"))
     return problems, warnings
+
+
+def _why_no_grant(rows: list[Row]) -> str:
+    causes = "the leader is changing, or its --advertise setting leads to a follower"
+    if row := next((row for row in rows if row.is_sent_back), None):
+        return (
+            f"{CONNECTIONS_MAX} connections to {_name(row)} reached only followers; if that is a"
+            f" load balancer, it must use round robin and reach every node; otherwise {causes}"
+        )
+    return causes
 
 
 def _with_the_same_slot(rows: list[Row]) -> list[list[Row]]:

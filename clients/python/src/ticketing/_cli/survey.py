@@ -27,6 +27,8 @@ from ticketing._wire import constants_gen as c
 from ticketing._wire import frames
 from ticketing.errors import AuthError, ConnectionFailedError, InvalidArgumentError, TicketingError
 
+CONNECTIONS_MAX = 1 + c.CLIENT_EXTRA_ROUNDS_MAX
+"""The most connections to one address."""
 _LEASES_MS = (10_000, 3_000, 1_000, 100)
 """The leases to try, in case the server's `--max-lease` is short."""
 _RENEW_MS = 1_000
@@ -58,6 +60,12 @@ class Row:
     step: str = "lookup"
     """The last step that was begun. If there is an error, this step failed."""
     error: TicketingError | None = None
+
+    @property
+    def is_sent_back(self) -> bool:
+        """Whether a follower named this very endpoint as its leader, as behind a load balancer."""
+        welcome = self.welcome
+        return bool(welcome and welcome.role == c.ROLE_FOLLOWER and welcome.leader == self.endpoint)
 
 
 def _in_thread(work: Callable[[], _T]) -> Future[_T]:
@@ -114,10 +122,18 @@ class Survey:
 
     def _try_endpoint(self, row: Row) -> list[Row]:
         addresses = self._look_up(row) if is_name(row.endpoint) else [row.endpoint.host]
-        rows = [replace(row, address=address) for address in addresses]
-        for one in [_in_thread(partial(self._try_address, row)) for row in rows]:
-            one.result()
-        return rows or [row]
+        tries = [_in_thread(partial(self._seek_leader, row, address)) for address in addresses]
+        return [one.result() for one in tries] or [row]
+
+    def _seek_leader(self, looked_up: Row, address: str) -> Row:
+        """Connect again while followers send the check back, as often as a client would."""
+        delay_s = c.CLIENT_EXTRA_ROUND_DELAY_MS / 1000
+        for _ in range(CONNECTIONS_MAX):
+            row = replace(looked_up, address=address)
+            self._try_address(row)
+            if not row.is_sent_back or self._all_have_answered.wait(delay_s):
+                break
+        return row
 
     def _look_up(self, row: Row) -> list[str]:
         began_s, limit_ms = monotonic(), c.CLIENT_RESOLVE_TIMEOUT_MS
