@@ -113,6 +113,7 @@ nav:
   - Run:
       - docs/server.md
       - docs/cluster.md
+      - docs/load-balancers.md
       - docs/relays.md
       - docs/kubernetes.md
       - docs/deploy.md

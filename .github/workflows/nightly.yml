@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v5
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/toolchains
-        with: { level: before-release }
+        with: { level: "${{ matrix.level }}" }
       - run: ./nox -s ${{ matrix.level }}
       - if: failure()
         uses: actions/upload-artifact@v4

@@ -21,7 +21,10 @@ from tools.builds.environments import ROOT
 from tools.testing.code_blocks import code_blocks
 
 PAGES = (
-    *(ROOT / "docs" / name for name in ("server.md", "cluster.md", "ports.md", "logs.md")),
+    *(
+        ROOT / "docs" / name
+        for name in ("server.md", "cluster.md", "load-balancers.md", "ports.md", "logs.md")
+    ),
     *sorted(set(ROOT.glob("docs/operate/*.md")) - {ROOT / "docs/operate/move.md"}),  # a redirect
 )
 NEED_SYSTEMD = {

@@ -25,6 +25,7 @@ POSTGRESQL_VERSIONS = Path("/usr/lib/postgresql")
 PYTHONS = ("python3.11", "python3.15")
 """The oldest and the newest CPython. The client's exit hook relies on undocumented behaviour."""
 ZOOKEEPER_JAR = Path("/usr/share/java/zookeeper.jar")
+NGINX_STREAM = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 KUBERNETES = FOLDER / "conda" / "kubernetes"
 RUST_FOR_ARM64 = FOLDER / "conda" / "rust-for-arm64"
 
@@ -179,6 +180,10 @@ TOOLS = (
         needs="npm",
     ),
 )
+FULL_TOOLS = (
+    Tool("HAProxy", "the page on load balancers", "haproxy", ("haproxy",)),
+    Tool("nginx", "the same page", str(NGINX_STREAM), ("nginx", "libnginx-mod-stream")),
+)
 MACHINE_TOOLS = (
     Tool("QEMU", "the machines", "qemu-system-x86_64", ("qemu-system-x86",)),
     Tool("qemu-img", "their disks", "qemu-img", ("qemu-utils",)),
@@ -212,7 +217,12 @@ ARM64_TOOLS = (
     ),
 )
 BENCH_TOOLS = (Tool("ZooKeeper", "the bench's peer", str(ZOOKEEPER_JAR), ("zookeeper",)),)
-LEVEL_TOOLS = {"machines": MACHINE_TOOLS, "before-release": ARM64_TOOLS, "bench": BENCH_TOOLS}
+LEVEL_TOOLS = {
+    "full": FULL_TOOLS,
+    "machines": MACHINE_TOOLS,
+    "before-release": ARM64_TOOLS,
+    "bench": BENCH_TOOLS,
+}
 """Only these levels need these tools, so CI doesn't install them."""
 
 

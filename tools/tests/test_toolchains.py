@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -42,7 +43,7 @@ def test_postgresql_is_found_on_the_path_and_then_in_debians_folder(
 
 
 def test_every_tool_has_packages_or_an_install_command() -> None:
-    for tool in (*TOOLS, *toolchains.MACHINE_TOOLS, *toolchains.ARM64_TOOLS):
+    for tool in (*TOOLS, *chain(*toolchains.LEVEL_TOOLS.values())):
         assert tool.packages or (tool.command and tool.needs), tool.name
 
 
