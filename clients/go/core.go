@@ -15,8 +15,10 @@ import (
 //   - Call the core from one goroutine at a time, with the time from a monotonic clock.
 //   - After each call, perform the effects in order, write the bytes from requests.appendOutput,
 //     and arrange to call onTime at deadlines.nextNs.
-//   - Report each connection through resolved, receive and disconnected, with its serial number.
-//     The core ignores connections that it has dropped.
+//   - Report each connection through receive and disconnected, with its serial number. The core
+//     ignores connections that it has dropped.
+//   - Answer each lookUpName exactly once, even after its attempt has ended. Until then, the core
+//     asks for no other look-up of that name.
 //   - If the timer is late, call stalled before anything else.
 //   - Call abandon when the context of a request's caller is done. A release is never abandoned.
 //   - Call tickets.onUnreachable when a held Ticket is garbage-collected.
@@ -87,6 +89,7 @@ type core struct {
 	requests  requestTable
 	tickets   ticketTable
 	link      link
+	names     names
 	// The link and its scout share the numbers of connections and hellos.
 	serials uint64
 	hellos  uint32
@@ -109,6 +112,7 @@ func newCore(settings *coreSettings) *core {
 	c := &core{settings: settings}
 	c.requests = requestTable{core: c, pending: make(map[uint64]*request), longWaits: longWaits{}}
 	c.tickets = ticketTable{core: c, held: make(map[uint64]*heldTicket)}
+	c.names = names{core: c, known: make(map[string]*hostName)}
 	c.link = link{
 		core: c, rounds: rounds{endpoints: settings.endpoints}, backoff: backoff{seed: settings.seed},
 		service: newService(c), secret: settings.secret,
@@ -142,8 +146,13 @@ func (c *core) receive(serial uint64, data []byte, nowNs int64) {
 }
 
 // resolved handles the addresses that the driver found for a host name.
-func (c *core) resolved(serial uint64, addresses []string, nowNs int64) {
-	c.handleLinkEvent(c.link.resolved(serial, addresses, nowNs), nowNs)
+func (c *core) resolved(host string, addresses []string, nowNs int64) {
+	c.handleLinkEvent(c.link.resolved(host, addresses, nowNs), nowNs)
+}
+
+// notResolved handles a failed look-up.
+func (c *core) notResolved(host string, err *Error, nowNs int64) {
+	c.handleLinkEvent(c.link.notResolved(host, err, nowNs), nowNs)
 }
 
 // disconnected handles a closed connection or a failed connection attempt.
@@ -165,6 +174,8 @@ func (c *core) onTime(nowNs int64) {
 			c.handleLinkEvent(due.onDeadline(nowNs), nowNs)
 		case *scout:
 			due.tryNext(nowNs)
+		case *names:
+			due.refresh(nowNs)
 		case *core:
 			c.tickClose(nowNs)
 		}

@@ -27,13 +27,18 @@ type settled struct {
 }
 
 // connectTo asks the driver to open a connection, and to report to the core's receive and
-// disconnected methods with the connection's serial number. If the place is a host name, the driver
-// looks it up instead, and calls resolved on success. Up to two connections are open at once: the
-// client's own, and a scout's.
+// disconnected methods with the connection's serial number. Up to two connections are open at once:
+// the client's own, and a scout's.
 type connectTo struct {
 	serial uint64
 	place
 	isScout bool
+}
+
+// lookUpName asks the driver to look up a host name, and to call resolved or notResolved once,
+// however late.
+type lookUpName struct {
+	host string
 }
 
 // sendHello asks the driver to write to the scout's connection. All other bytes come from

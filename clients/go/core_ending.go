@@ -257,6 +257,8 @@ func (c *core) shutDown(because string, reason LostReason, nowNs int64) {
 	c.tickets.markAllLost(reason, false)
 	c.failPending(err, nowNs)
 	c.link.close()
+	// A look-up that the driver has not begun yet is no longer needed.
+	c.effects = slices.DeleteFunc(c.effects, func(e effect) bool { _, is := e.(lookUpName); return is })
 	c.link.outgoing = nil
 	c.deadlines.clear(&c.closeAlarm)
 	c.isClosing = false

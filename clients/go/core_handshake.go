@@ -139,6 +139,7 @@ func (l *link) onWelcome(reply *wire.Reply, nowNs int64) (linkEvent, error) {
 	}
 	l.welcome, l.rounds.welcomed = *w, true
 	if !l.service.admits(*w, nowNs) {
+		l.core.names.isTrusted = false // Only fresh addresses may move the client.
 		return l.dropConnection("it belongs to another service than this client's", nowNs), nil
 	}
 	if w.role == wire.RoleUnknown {
@@ -163,6 +164,7 @@ func (l *link) becomeReady(nowNs int64) linkEvent {
 		l.backoff.reset()
 	}
 	l.service.served(l.endpoint, l.welcome)
+	l.core.names.served(l.welcome.role, nowNs)
 	secret := l.handshake.secret
 	l.silence = newSilence(l.welcome, nowNs)
 	if l.servedSecret != nil {

@@ -16,7 +16,7 @@ const (
 	idle linkState = iota
 	// backingOff means that the client is waiting before it tries the endpoints again.
 	backingOff
-	// resolving means that the driver is looking up the addresses of a host name.
+	// resolving means that the attempt waits for the look-up of a host name, and has no connection.
 	resolving
 	// connecting means that the driver is opening a connection, or that the server's greeting has
 	// not been fully received.
@@ -166,25 +166,38 @@ func (l *link) onProtocolError(err error, nowNs int64) linkEvent {
 // close shuts the link down permanently.
 func (l *link) close() {
 	l.stopScouting()
-	if l.exists() {
-		l.core.emit(disconnect{l.serial})
-	}
+	l.disconnect()
 	l.state = ended
+	l.core.deadlines.clear(&l.core.names.alarm)
 	l.core.deadlines.clear(&l.alarm)
 }
 
 // Events reported by the driver.
 
 // resolved tries the addresses that the driver found for a host name.
-func (l *link) resolved(serial uint64, addresses []string, nowNs int64) linkEvent {
-	if l.scout.owns(serial) {
-		l.scout.resolved(addresses, nowNs)
+func (l *link) resolved(host string, addresses []string, nowNs int64) linkEvent {
+	skipped := l.endLookUp(host, addresses, nowNs)
+	if l.awaits(host) {
+		l.rounds.resolved(l.endpoint, addresses)
+		return l.tryNext(nowNs)
 	}
-	if serial != l.serial || l.state != resolving {
+	if skipped == (endpoint{}) {
 		return nil
 	}
-	l.rounds.resolved(l.endpoint, addresses)
-	return l.tryNext(nowNs)
+	return l.useLateAnswer(skipped, addresses, nowNs)
+}
+
+// notResolved handles a failed look-up. The name may be gone with its node, whose old address would
+// be silent. So the other nodes get a round before the client tries that address.
+func (l *link) notResolved(host string, err *Error, nowNs int64) linkEvent {
+	l.endLookUp(host, nil, nowNs)
+	if !l.awaits(host) {
+		return nil
+	}
+	if l.core.names.isTrusted && l.core.names.hasRoundFailed {
+		l.queueKeptAddresses()
+	}
+	return l.onConnectionLost(err, nowNs)
 }
 
 // disconnected is called when the transport fails or is closed.
@@ -253,7 +266,7 @@ func (l *link) onDeadline(nowNs int64) linkEvent {
 		l.rounds.begin(l.extraIsNext)
 		return l.tryNext(nowNs)
 	case resolving:
-		return l.timeOut(nowNs, "the name was not resolved within %d ms", wire.ClientResolveTimeoutMs)
+		return l.stopAwaiting(nowNs)
 	case connecting:
 		return l.timeOut(nowNs, "no greeting within %d ms (check the port, and whether it speaks TLS:"+
 			" use ticketings:// if it does; a service mesh must treat the port as plain TCP)", l.connectMs)
@@ -263,6 +276,49 @@ func (l *link) onDeadline(nowNs int64) linkEvent {
 		return l.timeOut(nowNs, "the node has no known leader")
 	case ready:
 		return l.watchSilence(nowNs)
+	}
+	return nil
+}
+
+// Waiting for look-ups.
+
+func (l *link) awaits(host string) bool { return l.state == resolving && l.endpoint.host == host }
+
+func (l *link) endLookUp(host string, addresses []string, nowNs int64) (skipped endpoint) {
+	skipped = l.core.names.ended(host, addresses, nowNs)
+	if l.scout != nil && l.scout.awaited == host {
+		l.scout.tryNext(nowNs)
+	}
+	return skipped
+}
+
+// stopAwaiting ends an attempt whose look-up takes too long. The look-up goes on.
+func (l *link) stopAwaiting(nowNs int64) linkEvent {
+	names := &l.core.names
+	if names.isTrusted {
+		names.skip(l.endpoint)
+		l.queueKeptAddresses()
+	} else {
+		l.rounds.silent[place{endpoint: l.endpoint}] = true
+	}
+	return l.onConnectionLost(newError(KindConnection, "the name was not resolved within %d ms", names.limitMs()), nowNs)
+}
+
+func (l *link) queueKeptAddresses() {
+	l.service.hasGuessed = true
+	l.rounds.resolved(l.endpoint, l.core.names.answer(l.endpoint.host))
+}
+
+// useLateAnswer tries a name's new addresses next, although the attempt that asked for them is over.
+func (l *link) useLateAnswer(e endpoint, addresses []string, nowNs int64) linkEvent {
+	if l.state == backingOff {
+		l.rounds.begin(false)
+		l.rounds.resolved(e, addresses)
+		return l.tryNext(nowNs)
+	}
+	l.rounds.resolved(e, addresses)
+	if l.state == connecting && l.core.names.isKept(place{l.endpoint, l.address}) {
+		return l.dropConnection("a look-up has found newer addresses", nowNs)
 	}
 	return nil
 }
@@ -300,6 +356,11 @@ func (l *link) endRound(nowNs int64) linkEvent {
 		return l.tryNext(nowNs)
 	}
 	l.core.deadlines.clear(&l.alarm)
+	l.core.names.hasRoundFailed = true
+	if l.core.names.awaitsAnswer(nowNs) {
+		l.scheduleReconnect(nowNs)
+		return nil
+	}
 	return roundFailed{l.rounds.result()}
 }
 
@@ -310,16 +371,19 @@ func (l *link) tryNext(nowNs int64) linkEvent {
 	}
 	l.serial = l.core.takeSerial()
 	l.endpoint, l.address = next.endpoint, next.address
-	l.state, l.connectMs = connecting, wire.ClientConnectTimeoutMs
-	if next.isName() {
-		l.state, l.connectMs = resolving, wire.ClientResolveTimeoutMs
-	} else if l.rounds.hasAlternatives(l.endpoint) {
-		l.connectMs = wire.ClientConnectTimeoutSeveralMs
-	}
 	l.outgoing = nil
 	l.reader = wire.ReplyReader{}
 	l.handshake = handshake{}
 	l.hasReplied, l.fallsBack = false, false
+	if next.isName() {
+		l.state = resolving
+		l.core.deadlines.set(&l.alarm, l, l.core.names.lookUp(next.host, nowNs))
+		return nil
+	}
+	l.state, l.connectMs = connecting, wire.ClientConnectTimeoutMs
+	if l.rounds.hasAlternatives(l.endpoint) {
+		l.connectMs = wire.ClientConnectTimeoutSeveralMs
+	}
 	l.core.deadlines.set(&l.alarm, l, nowNs+l.connectMs*nsPerMs)
 	l.core.emit(connectTo{serial: l.serial, place: next})
 	return nil
@@ -327,8 +391,14 @@ func (l *link) tryNext(nowNs int64) linkEvent {
 
 // closeWithError closes the connection from the client side.
 func (l *link) closeWithError(err *Error, nowNs int64) linkEvent {
-	l.core.emit(disconnect{l.serial})
+	l.disconnect()
 	return l.onConnectionLost(err, nowNs)
+}
+
+func (l *link) disconnect() {
+	if l.exists() && l.state != resolving {
+		l.core.emit(disconnect{l.serial})
+	}
 }
 
 // onConnectionLost cleans up after a connection has ended. If the connection never became ready for
@@ -342,6 +412,7 @@ func (l *link) onConnectionLost(err *Error, nowNs int64) linkEvent {
 	l.state = backingOff
 	l.outgoing = nil
 	l.rounds.lost = place{l.endpoint, l.address}
+	l.core.names.lost()
 	if nowNs-l.readyNs >= wire.ClientBackoffResetMs*nsPerMs {
 		l.backoff.reset()
 	} else if l.hasReplied {
@@ -352,8 +423,14 @@ func (l *link) onConnectionLost(err *Error, nowNs int64) linkEvent {
 
 func (l *link) attemptFailed(err *Error, nowNs int64) linkEvent {
 	at := place{l.endpoint, l.address}
+	isRefused := err.Kind == KindAuth
+	fallsBack := isRefused && l.servedSecret != nil && *l.servedSecret != l.handshake.secret
+	if isRefused && !fallsBack && l.core.names.isKept(at) {
+		l.core.names.isTrusted = false // The address may be a stranger's by now.
+		err = newError(KindConnection, "%s", err.text)
+	}
 	l.rounds.failed(at, err)
-	if err.Kind != KindAuth || l.servedSecret == nil || *l.servedSecret == l.handshake.secret {
+	if !fallsBack {
 		return l.tryNext(nowNs)
 	}
 	l.rounds.repeat(at)

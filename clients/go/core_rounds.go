@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -51,13 +50,16 @@ type place struct {
 }
 
 func placeOf(e endpoint) place {
-	if _, err := netip.ParseAddr(e.host); err == nil {
-		return place{e, e.host}
+	if e.hasName() {
+		return place{endpoint: e}
 	}
-	return place{endpoint: e}
+	return place{e, e.host}
 }
 
 func (p place) isName() bool { return p.host != "" && p.address == "" }
+
+// isResolved reports whether the address came from a look-up.
+func (p place) isResolved() bool { return p.address != "" && p.hasName() }
 
 // failure records why an attempt to connect failed.
 type failure struct {
@@ -88,7 +90,7 @@ type rounds struct {
 // there is, the client uses a shorter connect timeout.
 func (r *rounds) hasAlternatives(e endpoint) bool {
 	return len(r.endpoints) > 1 ||
-		slices.ContainsFunc(r.queue, func(p place) bool { return p.endpoint == e && !r.tried[p] })
+		slices.ContainsFunc(r.queue, func(p place) bool { return p.endpoint == e && p.isResolved() && !r.tried[p] })
 }
 
 // hasEarnedExtra reports whether the failed round has earned an extra one. Behind a load balancer,

@@ -24,6 +24,7 @@ type scout struct {
 	rounds    rounds
 	serial    uint64 // 0 between connections.
 	endpoint  endpoint
+	awaited   string // The host name whose look-up the scout waits for, if any.
 	handshake handshake
 	reader    wire.ReplyReader
 }
@@ -43,7 +44,7 @@ func (s *scout) owns(serial uint64) bool { return s != nil && s.serial == serial
 
 // stop closes the scout's connection, if it has one.
 func (s *scout) stop() {
-	if s.serial != 0 {
+	if s.serial != 0 && s.awaited == "" {
 		s.core.emit(disconnect{s.serial})
 	}
 	s.serial = 0
@@ -53,6 +54,10 @@ func (s *scout) stop() {
 // tryNext goes on to the next node. This is also what the scout's timer does.
 func (s *scout) tryNext(nowNs int64) {
 	s.stop()
+	if s.awaited != "" { // The scout tries the name's last answer, new or old.
+		s.rounds.resolved(s.endpoint, s.core.names.answer(s.awaited))
+		s.awaited = ""
+	}
 	next, found := s.rounds.next()
 	if !found {
 		s.rounds.begin(false)
@@ -62,17 +67,12 @@ func (s *scout) tryNext(nowNs int64) {
 	s.serial, s.endpoint = s.core.takeSerial(), next.endpoint
 	s.handshake, s.reader = handshake{}, wire.ReplyReader{}
 	if next.isName() {
-		s.setTimeout(wire.ClientResolveTimeoutMs, nowNs)
-	} else {
-		s.setTimeout(wire.ClientConnectTimeoutSeveralMs, nowNs)
+		s.awaited = next.host
+		s.core.deadlines.set(&s.alarm, s, s.core.names.lookUp(next.host, nowNs))
+		return
 	}
+	s.setTimeout(wire.ClientConnectTimeoutSeveralMs, nowNs)
 	s.core.emit(connectTo{serial: s.serial, place: next, isScout: true})
-}
-
-// resolved tries the addresses of the host name.
-func (s *scout) resolved(addresses []string, nowNs int64) {
-	s.rounds.resolved(s.endpoint, addresses)
-	s.tryNext(nowNs)
 }
 
 // receive returns the new leader if the bytes prove that there is one, or else the zero endpoint.

@@ -19,6 +19,8 @@ type service struct {
 	// earlierToken is the highest token of all earlier connections.
 	highestToken, earlierToken uint64
 	met                        struct{ other, own, ownLeader bool } // In this round.
+	// hasGuessed is true if this round relied on kept addresses, and so may have missed this service.
+	hasGuessed bool
 }
 
 func newService(c *core) service {
@@ -27,7 +29,9 @@ func newService(c *core) service {
 	return service{core: c, expectsCluster: hasSeveral, leaderlessNs: never}
 }
 
-func (s *service) beginRound() { s.met.other, s.met.own, s.met.ownLeader = false, false, false }
+func (s *service) beginRound() {
+	s.met.other, s.met.own, s.met.ownLeader, s.hasGuessed = false, false, false, false
+}
 
 // admits records a welcome, and reports whether the client may use or follow its node.
 func (s *service) admits(w welcome, nowNs int64) bool {
@@ -59,7 +63,7 @@ func (s *service) hasLeader(fingerprint []byte) {
 func (s *service) onRoundFailed(nowNs int64) bool {
 	hasWaited := s.leaderlessNs <= nowNs-wire.ClientMoveWaitMs*nsPerMs
 	couldMove := s.mayMove
-	s.mayMove = s.met.other && !s.met.ownLeader && (hasWaited || !s.met.own)
+	s.mayMove = s.met.other && !s.met.ownLeader && (hasWaited || !s.met.own) && !s.hasGuessed
 	s.beginRound()
 	return s.mayMove && !couldMove
 }

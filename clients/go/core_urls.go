@@ -23,6 +23,12 @@ type endpoint struct {
 	path string
 }
 
+// hasName reports whether the host has to be looked up.
+func (e endpoint) hasName() bool {
+	_, err := netip.ParseAddr(e.host)
+	return e.host != "" && err != nil
+}
+
 func (e endpoint) String() string {
 	if e.path != "" {
 		return "unix:" + e.path

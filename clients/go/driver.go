@@ -2,6 +2,7 @@ package ticketing
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"sync"
@@ -37,7 +38,8 @@ type driver struct {
 	core    *core
 	conn    *connection
 	scout   *connection
-	armedNs int64 // When the timer goroutine next wakes up.
+	lookUps map[string]context.CancelFunc // The running look-ups, by host name.
+	armedNs int64                         // When the timer goroutine next wakes up.
 	stalls  stallWatch
 	// fakeServer replaces the connection and answers the core's requests. It is set only for fake
 	// clients and tickets.
@@ -74,7 +76,8 @@ type connection struct {
 func newDriver(settings *coreSettings, t transport, logger *slog.Logger, onEvent func(Event)) *driver {
 	d := &driver{
 		transport: t, log: &logQueue{logger: logger}, core: newCore(settings), armedNs: never,
-		rearm: make(chan struct{}, 1), closed: make(chan struct{}), letOthersRun: letOthersRun,
+		lookUps: make(map[string]context.CancelFunc),
+		rearm:   make(chan struct{}, 1), closed: make(chan struct{}), letOthersRun: letOthersRun,
 		stalls: stallWatch{expectedNs: never}, spareCalls: &sync.Pool{New: func() any { return newCall() }},
 	}
 	if onEvent != nil {
@@ -138,6 +141,8 @@ func (d *driver) runEffects() bool {
 		switch e := e.(type) {
 		case connectTo:
 			d.connect(e)
+		case lookUpName:
+			d.lookUp(e.host)
 		case disconnect:
 			for _, c := range [...]*connection{d.conn, d.scout} {
 				if c != nil && c.serial == e.serial {
@@ -149,6 +154,9 @@ func (d *driver) runEffects() bool {
 			signal(d.scout.wake)
 		case coreClosed:
 			close(d.closed)
+			for _, cancel := range d.lookUps {
+				cancel()
+			}
 			d.outbox = append(d.outbox, e)
 		default:
 			d.outbox = append(d.outbox, e)
@@ -276,24 +284,28 @@ func (d *driver) connect(to connectTo) {
 		d.conn = c
 	}
 	d.groups.Add(1)
-	if to.isName() {
-		go d.resolve(c, to.host)
-	} else {
-		go d.run(c, to.place)
-	}
+	go d.run(c, to.place)
 }
 
-func (d *driver) resolve(c *connection, host string) {
-	defer d.groups.Done()
-	addresses, err := d.transport.lookUp(c.ctx, host)
-	if err != nil {
-		d.reportDisconnect(c, err, "")
-		return
-	}
-	d.do(func(core *core, nowNs int64) {
-		d.closeConnection(c)
-		core.resolved(c.serial, addresses, nowNs)
-	})
+// lookUp starts a look-up, which only the end of the client cancels. Its goroutine is not in groups,
+// because Close must not wait for a resolver that ignores the cancellation. The caller must hold mu.
+func (d *driver) lookUp(host string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	d.lookUps[host] = cancel
+	go func() {
+		addresses, err := d.transport.lookUp(ctx, host)
+		if err == nil && len(addresses) == 0 {
+			err = fmt.Errorf("the name %q has no address", host)
+		}
+		d.do(func(core *core, nowNs int64) {
+			delete(d.lookUps, host)
+			if err != nil {
+				core.notResolved(host, connectionError(err, ""), nowNs)
+			} else {
+				core.resolved(host, addresses, nowNs)
+			}
+		})
+	}()
 }
 
 // closeConnection drops a connection immediately; its goroutines exit on their own. The caller must
@@ -402,7 +414,7 @@ func (d *driver) appendOutput(output []byte, c *connection) []byte {
 
 // reportDisconnect reports a closed connection or a failed connection attempt to the core.
 func (d *driver) reportDisconnect(c *connection, cause error, hint string) {
-	err := newError(KindConnection, "%s", sanitised(describeNetError(cause)+hint)).from(cause)
+	err := connectionError(cause, hint)
 	d.do(func(core *core, nowNs int64) {
 		d.closeConnection(c)
 		core.disconnected(c.serial, err, nowNs)

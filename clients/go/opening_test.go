@@ -29,12 +29,12 @@ func cancelSecondAttempt(t *testing.T, url string) *safeBuffer {
 	defer cancel()
 	var lookups atomic.Int32
 	resolver := option(func(o *dialOptions) error {
-		o.lookUp = func(attempt context.Context, _ string) ([]string, error) {
+		o.lookUp = func(lookUp context.Context, _ string) ([]string, error) {
 			if lookups.Add(1) > 1 {
 				cancel()
-				<-attempt.Done()
+				<-lookUp.Done()
 			}
-			return []string{"127.0.0.1"}, attempt.Err()
+			return []string{"127.0.0.1"}, lookUp.Err()
 		}
 		return nil
 	})

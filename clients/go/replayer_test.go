@@ -2,7 +2,6 @@ package ticketing
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/hex"
 	"flag"
 	"fmt"
@@ -76,6 +75,7 @@ func (r *replayer) tick(untilNs int64) {
 	for r.core.deadlines.nextNs() <= untilNs {
 		r.nowNs = max(r.nowNs, r.core.deadlines.nextNs())
 		r.core.onTime(r.nowNs)
+		r.drain()
 	}
 }
 
@@ -100,7 +100,9 @@ func (r *replayer) apply(verb string, words []string) {
 	case "cut":
 		r.core.disconnected(numberIn[uint64](words[0]), newError(KindConnection, "cut"), r.nowNs)
 	case "resolved":
-		r.core.resolved(numberIn[uint64](words[0]), strings.Split(words[1], ","), r.nowNs)
+		r.core.resolved(words[0], strings.Split(words[1], ","), r.nowNs)
+	case "not_resolved":
+		r.core.notResolved(words[0], newError(KindConnection, "no such name"), r.nowNs)
 	case "stall":
 		r.stalls.expectedNs = r.nowNs - numberIn[int64](words[0])
 		if r.stalls.isLate(r.nowNs) {
@@ -180,7 +182,9 @@ func (r *replayer) drain() {
 			if e.isScout {
 				r.scoutSerial = e.serial
 			}
-			r.report("dial %d %s", e.serial, cmp.Or(e.address, e.host))
+			r.report("dial %d %s", e.serial, e.address)
+		case lookUpName:
+			r.report("look_up %s", e.host)
 		case sendHello:
 			r.report("send %d %x", r.scoutSerial, e.frame)
 		case disconnect:

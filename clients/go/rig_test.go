@@ -28,6 +28,7 @@ type rig struct {
 	now         int64
 	connects    []endpoint
 	addresses   []string
+	lookedUp    string // The host name of the latest look-up.
 	serial      uint64
 	disconnects []uint64
 	events      []Event
@@ -112,6 +113,8 @@ func (r *rig) run() {
 			case connectTo:
 				r.connects, r.serial = append(r.connects, e.endpoint), e.serial
 				r.addresses = append(r.addresses, e.address)
+			case lookUpName:
+				r.lookedUp, r.addresses = e.host, append(r.addresses, "")
 			case sendHello:
 				r.scoutHellos = append(r.scoutHellos, e.frame)
 			case disconnect:
@@ -132,7 +135,7 @@ func (r *rig) run() {
 }
 
 func (r *rig) resolved(addresses ...string) {
-	r.core.resolved(r.serial, addresses, r.now)
+	r.core.resolved(r.lookedUp, addresses, r.now)
 	r.run()
 }
 

@@ -61,12 +61,8 @@ func maxSocketPath() int {
 	return 103
 }
 
-func lookUp(ctx context.Context, host string) ([]string, error) {
-	addresses, err := net.DefaultResolver.LookupHost(ctx, host)
-	if err == nil && len(addresses) == 0 {
-		err = fmt.Errorf("the name %q has no address", host)
-	}
-	return addresses, err
+func connectionError(cause error, hint string) *Error {
+	return newError(KindConnection, "%s", sanitised(describeNetError(cause)+hint)).from(cause)
 }
 
 // describeNetError returns a human-readable description of a connection error, with a suggested fix

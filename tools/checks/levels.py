@@ -122,6 +122,8 @@ def full() -> Iterator[Part]:
     for name, leader in (("ticketingd", "native"), ("python", "python")):
         cases = each("--case", samples.MIXED_CLUSTER_CASES[leader])
         yield alone(harness(f"cluster/{name}-leads", f"{cluster} --leader={leader} {cases}"))
+    names = with_ticketingd(pytest_in_turn("name-servers", "integrations/names"))
+    yield alone(with_adapters(names))
     # These mostly wait for timeouts, alerts and ticks, so they take more workers than slots.
     yield pytest("slow/runbooks", f"{IN_GROUPS} {' '.join(RUNBOOKS)}", workers=3 * CORES)
     frameworks = pytest("slow/integrations", f"{IN_GROUPS} integrations/tests", workers=3 * CORES)

@@ -257,39 +257,65 @@ static void reconcile(ticketing_client *client, struct tk_channel *channel, int6
         close_channel(client, channel);
 }
 
+/*
+ * A link keeps at most one thread in the resolver, so that a silent name server can't block them all.
+ * Waiting for a look-up that is already running needs no thread.
+ */
 static bool needs_look_up(const struct tk_channel *channel)
 {
-    return channel->link->state == TK_LINK_RESOLVING && !channel->is_looking_up;
+    const struct tk_link *link = channel->link;
+    if (link->state != TK_LINK_RESOLVING || link->awaited)
+        return false;
+    return !channel->is_looking_up || tk_names_get(link->names, link->endpoint.host)->began_ns != TK_NEVER;
+}
+
+/*
+ * The look-up begins only here, and its answer is reported before any deadline is handled. The attempt
+ * therefore gets that answer, however rarely the program calls, unless another thread skips it meanwhile.
+ */
+static void resolve(ticketing_client *client, struct tk_channel *channel)
+{
+    struct tk_addresses found;
+    ticketing_error error;
+    tk_link_resolving(channel->link, tk_clock_ns());
+    struct tk_name *name = tk_names_take(&client->core->names);
+    if (name == NULL)
+        return; /* Another thread is looking it up. */
+    channel->is_looking_up = true;
+    tk_drive(client, tk_clock_ns()); /* A thread in poll() must learn of the new deadline. */
+    int cancel_state = begin_unlocked(client);
+    bool is_found = tk_resolve(name->host, &found, &error);
+    end_unlocked(client, cancel_state);
+    channel->is_looking_up = false;
+    tk_core_resolved(client->core, name, is_found ? &found : NULL, &error, tk_clock_ns());
 }
 
 bool tk_look_up(ticketing_client *client)
 {
+    struct tk_core *core = client->core;
     struct tk_channel *channel = needs_look_up(&client->channel) ? &client->channel : &client->scout;
     if (!needs_look_up(channel))
         return false;
-    struct tk_link *link = channel->link;
-    const struct tk_endpoint endpoint = link->endpoint;
-    uint64_t serial = link->serial;
-    struct tk_addresses found = client->core->link.addresses;
-    ticketing_error error = tk_error(TICKETING_CONNECTION, "the client is closing");
     /* Closing has no time for a slow resolver. It uses the last answer if it can, and a scout asks for no other. */
-    bool is_closing = client->core->is_closing, is_found = is_closing && tk_same_endpoint(&found.endpoint, &endpoint);
-    if (!is_found && !(is_closing && link->suspect)) {
-        channel->is_looking_up = true;
-        int cancel_state = begin_unlocked(client);
-        is_found = tk_resolve(&endpoint, &found, &error);
-        end_unlocked(client, cancel_state);
-        channel->is_looking_up = false;
+    if (core->is_closing && tk_same_endpoint(&channel->link->endpoint, &core->link.resolved)) {
+        tk_core_use_last_answer(core, channel->link, tk_clock_ns());
+    } else if (core->is_closing && channel->link->suspect) {
+        ticketing_error error = tk_error(TICKETING_CONNECTION, "the client is closing");
+        on_connection_lost(client, channel, &error, tk_clock_ns());
+    } else {
+        resolve(client, channel);
     }
-    int64_t now_ns = tk_clock_ns();
-    if (link->state == TK_LINK_RESOLVING && link->serial == serial) {
-        if (is_found)
-            tk_core_resolved(client->core, link, &found, now_ns);
-        else
-            on_connection_lost(client, channel, &error, now_ns);
-    }
-    tk_drive(client, now_ns);
+    tk_drive(client, tk_clock_ns());
     return true;
+}
+
+/* They would block the program, although no attempt needs them (REQ-NAMES-REFRESH). */
+static void fail_background_look_ups(struct tk_core *core, int64_t now_ns)
+{
+    for (struct tk_name *name; (name = tk_names_take(&core->names));) {
+        ticketing_error error = tk_error(TICKETING_CONNECTION, "the client has no thread for a look-up");
+        tk_core_resolved(core, name, NULL, &error, now_ns);
+    }
 }
 
 static void write_output(ticketing_client *client, struct tk_channel *channel, int64_t now_ns)
@@ -438,6 +464,7 @@ void tk_process(ticketing_client *client)
     read_input(client, &client->scout, now_ns);
     client->scout_due_ns = now_ns + SCOUT_INTERVAL_NS;
     tk_core_on_time(client->core, now_ns);
+    fail_background_look_ups(client->core, now_ns);
     tk_drive(client, now_ns);
 }
 

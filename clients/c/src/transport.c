@@ -38,25 +38,34 @@ static bool fail(ticketing_error *error, int number)
     return false;
 }
 
-bool tk_resolve(const struct tk_endpoint *endpoint, struct tk_addresses *found, ticketing_error *error)
+static void add_address(struct tk_addresses *found, const struct addrinfo *one)
 {
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *first;
-    char port[8];
-    snprintf(port, sizeof port, "%d", endpoint->port);
-    int failed = getaddrinfo(endpoint->host, port, &hints, &first);
-    if (failed != 0) {
-        int number = failed == EAI_SYSTEM ? errno : 0;
-        *error = tk_error(TICKETING_CONNECTION, "the name does not resolve: %s (check the URL)", gai_strerror(failed));
-        error->system_error = number;
-        return false;
+    union tk_ip ip;
+    if (found->count == TK_ADDRESSES_MAX || one->ai_addrlen > sizeof ip)
+        return;
+    memset(&ip, 0, sizeof ip);
+    memcpy(&ip, one->ai_addr, one->ai_addrlen);
+    if (!tk_has_address(found, &ip))
+        found->all[found->count++] = ip;
+}
+
+bool tk_resolve(const char *host, struct tk_addresses *found, ticketing_error *error)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *first = NULL;
+    int failed = getaddrinfo(host, NULL, &hints, &first);
+    int number = failed == EAI_SYSTEM ? errno : 0;
+    found->count = 0;
+    if (failed == 0) {
+        for (const struct addrinfo *one = first; one; one = one->ai_next)
+            add_address(found, one);
+        freeaddrinfo(first);
     }
-    memset(found, 0, sizeof *found);
-    found->endpoint = *endpoint;
-    for (const struct addrinfo *one = first; one && found->count < TK_ADDRESSES_MAX; one = one->ai_next)
-        if (one->ai_addrlen <= sizeof *found->all)
-            memcpy(&found->all[found->count++], one->ai_addr, one->ai_addrlen);
-    freeaddrinfo(first);
-    return true;
+    if (found->count > 0)
+        return true;
+    *error = tk_error(TICKETING_CONNECTION, "the name does not resolve: %s (check the URL)",
+                      gai_strerror(failed ? failed : EAI_NONAME));
+    error->system_error = number;
+    return false;
 }
 
 /*
@@ -101,8 +110,10 @@ bool tk_stream_open(struct tk_stream *stream, const struct tk_transport *transpo
     *stream = (struct tk_stream){.fd = -1, .endpoint = *endpoint};
     if (endpoint->port == 0)
         return dial_unix(stream, transport, error);
-    return dial(stream, transport, &ip->any, ip->any.sa_family == AF_INET ? sizeof ip->v4 : sizeof ip->v6) ||
-           fail(error, errno);
+    union tk_ip address = *ip;
+    bool is_v4 = ip->any.sa_family == AF_INET;
+    *(is_v4 ? &address.v4.sin_port : &address.v6.sin6_port) = htons(endpoint->port);
+    return dial(stream, transport, &address.any, is_v4 ? sizeof address.v4 : sizeof address.v6) || fail(error, errno);
 }
 
 /* Returns 1 if connected, 0 if still connecting, or -1 on failure. */

@@ -33,7 +33,7 @@ struct tk_stream {
 };
 
 /* Resolves a host name. This blocks. On failure, these two functions return false and set `error`. */
-bool tk_resolve(const struct tk_endpoint *endpoint, struct tk_addresses *found, ticketing_error *error);
+bool tk_resolve(const char *host, struct tk_addresses *found, ticketing_error *error);
 /* Starts connecting to one address of an endpoint. */
 bool tk_stream_open(struct tk_stream *stream, const struct tk_transport *transport, const struct tk_endpoint *endpoint,
                     const union tk_ip *ip, ticketing_error *error);

@@ -38,7 +38,7 @@ string(REGEX MATCH "```cpp\n([^`]*try_acquire[^`]*)```" block "${readme}")
 file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
 
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
-                           sharing_test.cpp turns_test.cpp examples_test.cpp)
+                           sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp)
 target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)

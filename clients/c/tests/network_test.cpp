@@ -1,39 +1,13 @@
 // Tests host names, socket options and TLS.
+#include "resolver.hpp"
 #include "server.hpp"
 
 #include <arpa/inet.h>
 #include <atomic>
 #include <cstring>
-#include <netdb.h>
 #include <sys/syscall.h>
 #include <thread>
 #include <unistd.h>
-
-static std::vector<std::string> addresses;
-static std::function<void()> while_resolving;
-
-// Replaces the system's resolver: every name has `addresses`.
-extern "C" int getaddrinfo(const char *, const char *port, const addrinfo *, addrinfo **found)
-{
-    if (while_resolving)
-        while_resolving();
-    for (const std::string &text : addresses) {
-        auto *address = new sockaddr_in{AF_INET, htons(static_cast<std::uint16_t>(std::stoi(port))), {}, {}};
-        inet_pton(AF_INET, text.c_str(), &address->sin_addr);
-        *found =
-            new addrinfo{0, AF_INET, SOCK_STREAM, 0, sizeof *address, reinterpret_cast<sockaddr *>(address), {}, {}};
-        found = &(*found)->ai_next;
-    }
-    return addresses.empty() ? EAI_NONAME : 0;
-}
-
-extern "C" void freeaddrinfo(addrinfo *first) noexcept
-{
-    while (first) {
-        delete reinterpret_cast<sockaddr_in *>(first->ai_addr);
-        delete std::exchange(first, first->ai_next);
-    }
-}
 
 static bool refuses_options;
 static int options_refused;
@@ -76,11 +50,24 @@ TEST(the_next_address_is_tried_if_one_never_greets)
     CHECK(message_contains(error_of([] { Client client(named_url()); }), "does not resolve"));
 }
 
+// REQ-URL-RESOLVE
+TEST(a_look_up_without_addresses_is_made_again)
+{
+    for (int status : {0, EAI_AGAIN, EAI_NONAME}) {
+        int lookups = 0;
+        status_without_addresses = status;
+        while_resolving = [&](auto &) { addresses.assign(++lookups > 1, "127.0.0.1"); };
+        Client(named_url(), shared().patient_options()).ping();
+        CHECK(lookups > 1);
+    }
+    while_resolving = nullptr;
+}
+
 // REQ-URL-RESOLVE: with two endpoints, the connect timeout is one second.
 TEST(a_slow_resolver_does_not_use_up_the_connect_timeout)
 {
     addresses = {"127.0.0.1"};
-    while_resolving = [] { std::this_thread::sleep_for(1s + unit()); };
+    while_resolving = [](auto &) { std::this_thread::sleep_for(1s + unit()); };
     Client(named_url() + ",127.0.0.1:1", shared().patient_options()).ping();
     while_resolving = nullptr;
 }
@@ -92,7 +79,7 @@ TEST(a_loss_is_noticed_while_another_thread_resolves)
     Client client(named_url(), shared().patient_options());
     Ticket ticket = client.acquire("k", lease(30 * unit()));
     std::atomic<bool> is_resolving{false}, is_noticed{false};
-    while_resolving = [&] {
+    while_resolving = [&](auto &) {
         is_resolving = true;
         eventually("the loss is noticed", [&] { return is_noticed.load(); });
     };
@@ -186,7 +173,7 @@ static std::string abandon_second_attempt(const char *url, bool cancels)
     };
     int lookups = 0;
     addresses = {};
-    while_resolving = [&] {
+    while_resolving = [&](auto &) {
         if (++lookups > 1)
             addresses = {"127.0.0.1"};
     };

@@ -151,17 +151,19 @@ static void print_output(const struct channel *channel)
 /* Makes a connection match its link, as the driver does. */
 static void follow_link(struct channel *channel)
 {
-    const struct tk_link *link = channel->link;
+    struct tk_link *link = channel->link;
     bool is_new = link->serial != channel->link_serial;
+    last_serial += (int64_t)(link->serial - channel->link_serial);
     channel->link_serial = link->serial;
     if (channel->serial && (is_new || !tk_link_is_active(link))) {
         printf("drop %" PRId64 ";", channel->serial);
         channel->serial = 0;
     }
-    if (is_new && tk_link_is_active(link)) {
-        const char *host = link->state == TK_LINK_RESOLVING ? link->endpoint.host : inet_ntoa(link->ip.v4.sin_addr);
-        channel->serial = ++last_serial;
-        printf("dial %" PRId64 " %s;", channel->serial, host);
+    if (is_new && link->state == TK_LINK_RESOLVING) {
+        tk_link_resolving(link, now_ns);
+    } else if (is_new && tk_link_is_active(link)) {
+        channel->serial = last_serial;
+        printf("dial %" PRId64 " %s;", channel->serial, inet_ntoa(link->ip.v4.sin_addr));
     }
 }
 
@@ -179,8 +181,10 @@ static void drain(void)
         print_event(&notice->event);
         tk_notice_free(notice);
     }
+    follow_link(&scout); /* If both have made attempts, the scout's came first. */
     follow_link(&own);
-    follow_link(&scout);
+    for (const struct tk_name *name; (name = tk_names_take(&core->names));)
+        printf("look_up %s;", name->host);
     print_output(&scout);
 }
 
@@ -323,16 +327,20 @@ static void on_look(void)
 
 static void on_resolved(void)
 {
-    struct channel *channel = next_channel();
-    struct tk_link *link = channel->link;
-    struct tk_addresses found = {.endpoint = link->endpoint};
+    struct tk_name *name = tk_names_get(&core->names, next_word());
+    struct tk_addresses found = {.count = 0};
     for (char *list = next_word(); list; found.count++) {
-        struct tk_endpoint literal = {.port = link->endpoint.port};
+        struct tk_endpoint literal = {.port = TICKETING_DEFAULT_PORT};
         snprintf(literal.host, sizeof literal.host, "%s", strsep(&list, ","));
         CHECK(found.count < TK_ADDRESSES_MAX && tk_literal_address(&literal, &found.all[found.count]));
     }
-    channel->serial = 0; /* A finished lookup leaves nothing to close. */
-    tk_core_resolved(core, link, &found, now_ns);
+    tk_core_resolved(core, name, &found, NULL, now_ns);
+}
+
+static void on_not_resolved(void)
+{
+    ticketing_error error = tk_error(TICKETING_CONNECTION, "no such name");
+    tk_core_resolved(core, tk_names_get(&core->names, next_word()), NULL, &error, now_ns);
 }
 
 static void on_receive(void)
@@ -375,13 +383,16 @@ static void apply(const char *verb)
         const char *verb;
         void (*handle)(void);
     } handlers[] = {
-        {"tick", ignore},          {"write", on_write},     {"look", on_look},
-        {"receive", on_receive},   {"connected", ignore},   {"cut", on_cut},
-        {"resolved", on_resolved}, {"stall", ignore},       {"new", on_new},
-        {"open", on_open},         {"close", on_close},     {"ping", on_ping},
-        {"inspect", on_inspect},   {"acquire", on_acquire}, {"adopt", on_adopt},
-        {"release", on_release},   {"extend", on_extend},   {"hand_over", on_hand_over},
-        {"cancel", on_cancel},
+        {"tick", ignore},          {"write", on_write},
+        {"look", on_look},         {"receive", on_receive},
+        {"connected", ignore},     {"cut", on_cut},
+        {"resolved", on_resolved}, {"stall", ignore},
+        {"new", on_new},           {"open", on_open},
+        {"close", on_close},       {"ping", on_ping},
+        {"inspect", on_inspect},   {"acquire", on_acquire},
+        {"adopt", on_adopt},       {"release", on_release},
+        {"extend", on_extend},     {"hand_over", on_hand_over},
+        {"cancel", on_cancel},     {"not_resolved", on_not_resolved},
     };
     for (size_t i = 0; i < sizeof handlers / sizeof handlers[0]; i++) {
         if (strcmp(verb, handlers[i].verb) == 0) {

@@ -41,8 +41,7 @@ namespace Ticketing.Tests
             words = new Queue<string>(line.Split(' '));
             answer.Clear();
             Apply();
-            foreach (var effect in core.TakeEffects())
-                CarryOut(effect);
+            Drain();
             var dueNs = core.Deadlines.NextNs;
             return answer.Append(dueNs == Deadlines.Never ? "none" : dueNs.ToString()).ToString();
         }
@@ -63,7 +62,10 @@ namespace Ticketing.Tests
                     core.Stalled(long.Parse(NextWord()), nowNs);
                     break;
                 case "resolved":
-                    core.Resolved(NextNumber(), NextList(), nowNs);
+                    core.Resolved(NextWord(), NextList(), nowNs);
+                    break;
+                case "not_resolved":
+                    core.NotResolved(NextWord(), new Failure(ErrorKind.Connection, "no such name"), nowNs);
                     break;
                 case "connected": // This core only waits for the greeting.
                     break;
@@ -113,6 +115,7 @@ namespace Ticketing.Tests
             {
                 atNs = Math.Max(atNs, core.Deadlines.NextNs);
                 core.OnTime(atNs);
+                Drain();
             }
         }
 
@@ -192,6 +195,12 @@ namespace Ticketing.Tests
 
         // Effects.
 
+        private void Drain()
+        {
+            foreach (var effect in core.TakeEffects())
+                CarryOut(effect);
+        }
+
         private void CarryOut(Effect effect)
         {
             switch (effect)
@@ -200,7 +209,7 @@ namespace Ticketing.Tests
                     settled.Call.Settle(settled.Ticket, settled.Failure);
                     break;
                 case Resolve resolve:
-                    Add($"dial {resolve.Serial} {resolve.Endpoint.Host}");
+                    Add($"look_up {resolve.Host}");
                     break;
                 case ConnectTo connect:
                     if (connect.IsScout)

@@ -88,7 +88,7 @@ namespace Ticketing.Tests
         /// <summary>Answers the latest lookup of a name.</summary>
         internal void Resolve(params string[] addresses)
         {
-            Core.Resolved(Effects.OfType<Resolve>().Last().Serial, addresses, NowNs);
+            Core.Resolved(Effects.OfType<Resolve>().Last().Host, addresses, NowNs);
             Run();
         }
 

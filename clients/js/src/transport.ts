@@ -1,20 +1,9 @@
 /** Opens sockets, and turns socket errors into readable messages. */
 
-import dns from "node:dns/promises";
 import * as net from "node:net";
 import * as tls from "node:tls";
 import type { Endpoint } from "./core/urls.js";
 import type { Transport } from "./options.js";
-
-/** Whether the endpoint's host must be resolved. */
-export function hasName(endpoint: Endpoint): boolean {
-  return !endpoint.path && net.isIP(endpoint.host) === 0;
-}
-
-/** Looks up all addresses of a host name. */
-export async function addressesOf(host: string): Promise<string[]> {
-  return (await dns.lookup(host, { all: true })).map(({ address }) => address);
-}
 
 /** Starts connecting to an endpoint's address, and calls `opened` once the server is trusted. */
 export function openSocket(

@@ -126,7 +126,7 @@ module Ticketing
     def resolve(*addresses)
       @core.link.resolving(@core.link.serial, @now)
       @core.on_time(@now += 5_000 * MS)
-      @core.resolved(@core.link.serial, addresses, @now)
+      @core.resolved(@core.link.endpoint.host, addresses, @now)
       drain.grep(Effects::ConnectTo).last.address
     end
 

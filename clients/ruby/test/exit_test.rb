@@ -170,6 +170,31 @@ module Ticketing
       end
     end
 
+    def test_an_exit_looks_up_a_name_that_it_needs_to_release
+      TestProxy.open do |proxy|
+        url = "ticketing://127.0.0.1:#{proxy.port},localhost:#{URI(TestServer.shared.url).port}"
+        run_program(CLEANING_WORKER, url:, first: '$stderr.reopen(File::NULL)') do |_, output|
+          assert_equal("cleaning up\n", with_timeout { output.gets })
+          proxy.close
+        end
+        assert free?
+      end
+    end
+
+    # The fake look-up can't be killed, like a real one in Ruby 3.1.
+    def test_an_exit_releases_while_a_look_up_is_stuck
+      run_program(<<~RUBY) { TestServer.eventually('the key is free') { free? } }
+        ticket = client.acquire(key, lease: 3600)
+        began = Queue.new
+        Addrinfo.define_singleton_method(:getaddrinfo) do |*|
+          Thread.handle_interrupt(Object => :never) { (began << true) && $stdin.gets }
+        end
+        Thread.new { Ticketing.connect('ticketing://stuck.test') }
+        began.pop
+        puts ticket.token
+      RUBY
+    end
+
     def test_a_loss_just_before_the_exit_is_logged
       program = 'ticket = client.acquire(key); puts ticket.token; $stdin.gets; ticket.extend rescue nil'
       printed = run_program(program) { connect { |client| client.adopt("#{@token}:#{name}").release } }

@@ -6,8 +6,6 @@ module Ticketing
   # Passes the lines of the lockstep suite to the core (see conformance/LOCKSTEP.md). A call's id
   # stands in for the call, and names its request and its ticket.
   class Replayer
-    HOST_NAME = 'locks.test'
-
     def answer(line)
       now, verb, *words = line.split
       @answer = []
@@ -37,7 +35,8 @@ module Ticketing
       when 'look' then look(*words)
       when 'receive' then @core.receive(words[0].to_i, [words[1]].pack('H*'), @now)
       when 'cut' then @core.disconnected(words[0].to_i, ConnectionError.new('cut'), @now)
-      when 'resolved' then @core.resolved(words[0].to_i, words[1].split(','), @now)
+      when 'resolved' then @core.resolved(words[0], words[1].split(','), @now)
+      when 'not_resolved' then @core.not_resolved(words[0], ConnectionError.new('no such name'), @now)
       when 'cancel' then @core.abandon(@requests.fetch(words[0]), @now)
       else begin_call(verb, *words)
       end
@@ -54,6 +53,7 @@ module Ticketing
       @core = Core.new(options.settings)
       @requests = {}
       @tickets = {}
+      @dialled = {}
     end
 
     def write
@@ -92,14 +92,19 @@ module Ticketing
     end
 
     def drain
-      @core.effects.each do |effect|
-        case effect
-        when Effects::Settled then settle(effect.call, effect.error || effect.value)
-        when Effects::ConnectTo then dial(effect.serial, effect.address || effect.endpoint.host)
-        when Effects::Send then @answer << "send #{effect.serial} #{effect.data.unpack1('H*')}"
-        when Effects::Disconnect then @answer << "drop #{effect.serial}"
-        when Effects::Notify then notify(effect.event)
-        end
+      until (effects = @core.effects).empty?
+        effects.each { |effect| run_effect(effect) }
+      end
+    end
+
+    def run_effect(effect)
+      case effect
+      when Effects::Settled then settle(effect.call, effect.error || effect.value)
+      when Effects::ConnectTo then dial(*effect)
+      when Effects::LookUp then @answer << "look_up #{effect.host}"
+      when Effects::Send then @answer << "send #{effect.serial} #{effect.data.unpack1('H*')}"
+      when Effects::Disconnect then @answer << "drop #{effect.serial}" if @dialled[effect.serial]
+      when Effects::Notify then notify(effect.event)
       end
     end
 
@@ -117,9 +122,11 @@ module Ticketing
       end
     end
 
-    def dial(serial, host)
-      @core.link.resolving(serial, @now) if host == HOST_NAME
-      @answer << "dial #{serial} #{host}"
+    def dial(serial, endpoint, address)
+      return @core.link.resolving(serial, @now) if !address && endpoint.name?
+
+      @dialled[serial] = true
+      @answer << "dial #{serial} #{address || endpoint.host}"
     end
 
     def notify(event)

@@ -3,6 +3,7 @@
 //! I/O, and another runs the timer.
 
 mod exit;
+mod lookup;
 mod timer;
 
 pub(crate) use exit::close_deadline;
@@ -16,7 +17,7 @@ use crate::errors::{Error, Kind};
 use crate::events::EventQueue;
 use crate::pump::Pump;
 use crate::testing::FakeServer;
-use crate::transport::{connection_error, describe_io_error, name_to_resolve, resolve, Transport};
+use crate::transport::{connection_error, describe_io_error, Transport};
 use exit::RuntimeGuard;
 use std::future::{poll_fn, Future};
 use std::panic::{catch_unwind, AssertUnwindSafe};
@@ -45,10 +46,14 @@ pub(crate) fn log(level: Level, text: &str) {
 type Line = (Dispatch, Level, String);
 
 fn log_line((subscriber, level, text): &Line) {
+    with_subscriber(subscriber, || log(*level, text));
+}
+
+fn with_subscriber(subscriber: &Dispatch, call: impl FnOnce()) {
     if subscriber.is::<NoSubscriber>() {
-        log(*level, text); // Setting any subscriber would stop tracing from forwarding to `log`.
+        call(); // Setting any subscriber would stop tracing from forwarding to `log`.
     } else {
-        tracing::dispatcher::with_default(subscriber, || log(*level, text));
+        tracing::dispatcher::with_default(subscriber, call);
     }
 }
 
@@ -246,6 +251,14 @@ impl Driver {
 
     fn run_effects(self: &Arc<Self>, inner: &mut Inner) -> DeferredWork {
         let mut after = DeferredWork::default();
+        while !inner.core.effects.is_empty() {
+            self.run_queued_effects(inner, &mut after);
+        }
+        after
+    }
+
+    /// Performs the effects that are queued now. Those about host names may queue more.
+    fn run_queued_effects(self: &Arc<Self>, inner: &mut Inner, after: &mut DeferredWork) {
         let mut effects = std::mem::take(&mut inner.core.effects);
         for effect in effects.drain(..) {
             match effect {
@@ -262,13 +275,14 @@ impl Driver {
                 Effect::Log(level, text) => after.log.push((level, text)),
                 Effect::Connect { serial, attempt } => {
                     inner.timer.armed_ns = NEVER; // The timer sleeps less during an attempt.
-                    inner.connections.extend(
-                        inner
-                            .runtime
-                            .as_ref()
-                            .map(|runtime| self.connect(runtime, serial, attempt)),
-                    );
+                    if attempt.name_to_resolve().is_some() {
+                        inner.core.resolving(serial, now_ns());
+                    } else if let Some(runtime) = &inner.runtime {
+                        let connection = self.connect(runtime, serial, attempt);
+                        inner.connections.push(connection);
+                    }
                 }
+                Effect::LookUp { host } => self.look_up(inner, &host),
                 Effect::Send { serial, data } => {
                     if let Some(connection) = inner.connection_of(serial) {
                         connection.hello = data;
@@ -287,8 +301,8 @@ impl Driver {
                 }
             }
         }
+        effects.append(&mut inner.core.effects);
         inner.core.effects = effects; // Reuses the allocation.
-        after
     }
 
     /// Runs one of the client's tasks. If it panics, every call fails and every ticket is lost.
@@ -296,15 +310,16 @@ impl Driver {
         let mut task = std::pin::pin!(task);
         poll_fn(|cx| {
             catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))).unwrap_or_else(|_| {
-                self.enter_from_task(|inner, now_ns| {
-                    inner
-                        .core
-                        .abort("a task of the client has panicked", now_ns)
-                });
+                self.abort_after_panic();
                 Poll::Ready(())
             })
         })
         .await;
+    }
+
+    fn abort_after_panic(self: &Arc<Self>) {
+        let why = "a task of the client has panicked";
+        self.enter_from_task(|inner, now_ns| inner.core.abort(why, now_ns));
     }
 
     /// Waits until all of this client's tasks have finished.
@@ -327,31 +342,13 @@ impl Driver {
         let driver = self.clone();
         let task = runtime.spawn(async move {
             let _guard = guard;
-            match name_to_resolve(&attempt) {
-                Some((host, port)) => {
-                    driver
-                        .supervise(driver.clone().look_up(serial, host, port))
-                        .await
-                }
-                None => driver.supervise(driver.clone().run(serial, &attempt)).await,
-            }
+            driver.supervise(driver.clone().run(serial, &attempt)).await;
         });
         Connection {
             serial,
             waker: None,
             hello: Vec::new(),
             abort: task.abort_handle(),
-        }
-    }
-
-    async fn look_up(self: Arc<Self>, serial: u64, host: &str, port: u16) {
-        self.enter_from_task(|inner, now_ns| inner.core.resolving(serial, now_ns));
-        match resolve(host, port).await {
-            Ok(addresses) => self.enter_from_task(|inner, now_ns| {
-                inner.remove(serial);
-                inner.core.resolved(serial, addresses, now_ns);
-            }),
-            Err(error) => self.report_disconnect(serial, error),
         }
     }
 

@@ -14,6 +14,7 @@ mod files;
 mod holders;
 mod options;
 mod pump;
+mod resolver;
 mod secret_file;
 mod testing;
 mod ticket;

@@ -12,6 +12,7 @@ use crate::core::{Command, Core, Settings};
 use crate::driver::Driver;
 use crate::errors::{Error, Kind, Result};
 use crate::events::{Event, EventQueue, Hook};
+use crate::resolver::Resolver;
 use crate::secret_file::{self, SecretFile};
 #[cfg(feature = "tls-no-provider")]
 use crate::tls::{Connector, Tls};
@@ -52,6 +53,8 @@ pub struct Builder {
     seed: Option<[u8; 16]>,
     #[cfg(feature = "tls-no-provider")]
     tls: Option<Tls>,
+    /// Only tests replace the system's resolver.
+    pub(crate) resolver: Resolver,
     error: Option<Error>,
 }
 
@@ -73,6 +76,7 @@ impl Default for Builder {
             seed: None,
             #[cfg(feature = "tls-no-provider")]
             tls: None,
+            resolver: Resolver::default(),
             error: None,
         }
     }
@@ -282,6 +286,7 @@ impl Builder {
                     .because(error)
             })?;
         let transport = Transport {
+            resolver: self.resolver,
             secret_file: secret_file.map(Mutex::new),
             #[cfg(feature = "tls-no-provider")]
             tls: Connector::new(target.tls, self.tls)?,

@@ -5,11 +5,11 @@ use crate::core::effects::lock;
 use crate::core::rounds::Attempt;
 use crate::core::urls::Endpoint;
 use crate::errors::{Error, Kind, Result};
+use crate::resolver::Resolver;
 use crate::secret_file::SecretFile;
 use socket2::SockRef;
 use std::io;
 use std::mem::MaybeUninit;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Mutex;
 #[cfg(target_os = "linux")]
 use std::time::Duration;
@@ -58,6 +58,7 @@ fn is_readable(socket: &SockRef<'_>) -> bool {
 /// Opens connections, using TLS if it is configured.
 #[derive(Default)]
 pub(crate) struct Transport {
+    pub(crate) resolver: Resolver,
     pub(crate) secret_file: Option<Mutex<SecretFile>>,
     #[cfg(feature = "tls-no-provider")]
     pub(crate) tls: Option<crate::tls::Connector>,
@@ -117,42 +118,6 @@ async fn open_unix(_: &str) -> Result<Box<dyn Stream>> {
         Kind::Connection,
         "this system has no Unix sockets",
     ))
-}
-
-/// Returns the host name and the port, if the attempt has no address yet.
-pub(crate) fn name_to_resolve(attempt: &Attempt) -> Option<(&str, u16)> {
-    match (&attempt.endpoint, attempt.address) {
-        (Endpoint::Tcp { host, port }, None) if host.parse::<IpAddr>().is_err() => {
-            Some((host, *port))
-        }
-        _ => None,
-    }
-}
-
-/// Looks up a name on a new thread, because the program may have filled tokio's blocking pool.
-pub(crate) async fn resolve(host: &str, port: u16) -> Result<Vec<SocketAddr>> {
-    let (sender, receiver) = tokio::sync::oneshot::channel();
-    let name = (host.to_owned(), port);
-    let found = match std::thread::Builder::new()
-        .name("ticketing".into())
-        .spawn(move || sender.send(name.to_socket_addrs()))
-    {
-        Ok(_) => receiver
-            .await
-            .unwrap_or_else(|error| Err(io::Error::other(error))),
-        Err(error) => Err(error),
-    };
-    match found {
-        Ok(addresses) if addresses.len() > 0 => Ok(addresses.collect()),
-        Ok(_) => Err(Error::new(
-            Kind::Connection,
-            format!("the name {host:?} has no address"),
-        )),
-        Err(error) => {
-            let text = format!("the name {host:?} does not resolve ({error}); check the URL");
-            Err(Error::new(Kind::Connection, text).because(error))
-        }
-    }
 }
 
 /// Some sandboxes and emulators refuse these options, and the connection works without them.

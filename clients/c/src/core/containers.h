@@ -49,7 +49,7 @@ struct tk_entry *tk_table_find(const struct tk_table *table, uint64_t key);
 void tk_table_remove(struct tk_table *table, struct tk_entry *entry);
 
 /* The kinds of object that can own an alarm. */
-enum tk_owner { TK_OWNER_REQUEST, TK_OWNER_TICKET, TK_OWNER_LINK, TK_OWNER_CLOSING };
+enum tk_owner { TK_OWNER_REQUEST, TK_OWNER_TICKET, TK_OWNER_LINK, TK_OWNER_NAMES, TK_OWNER_CLOSING };
 
 /*
  * An alarm, embedded in each object that can have a deadline. A zero-initialised alarm never fires.

@@ -6,8 +6,9 @@ struct tk_core *tk_core_new(const struct tk_settings *settings)
 {
     struct tk_core *core = tk_allocate(sizeof *core);
     core->settings = core->link.settings = core->scout.settings = settings;
-    core->link.deadlines = core->scout.deadlines = &core->deadlines;
-    core->link.rounds.target = core->scout.rounds.target = &settings->target;
+    core->link.deadlines = core->scout.deadlines = core->names.deadlines = &core->deadlines;
+    core->link.rounds.target = core->scout.rounds.target = core->names.target = &settings->target;
+    core->link.names = core->scout.names = &core->names;
     core->link.scout = &core->scout;
     core->scout.suspect = &core->link;
     core->link.backoff.seed = settings->seed;
@@ -26,6 +27,7 @@ void tk_core_free(struct tk_core *core)
     free(core->requests.buckets);
     free(core->tickets.buckets);
     tk_waits_free(&core->waits);
+    tk_names_free(&core->names);
     tk_rounds_free(&core->link.rounds);
     tk_rounds_free(&core->scout.rounds);
     free(core);
@@ -33,10 +35,18 @@ void tk_core_free(struct tk_core *core)
 
 bool tk_is_ready(const struct tk_core *core) { return core->link.state == TK_LINK_READY; }
 
-void tk_core_resolved(struct tk_core *core, struct tk_link *link, const struct tk_addresses *addresses, int64_t now_ns)
+void tk_core_resolved(struct tk_core *core, struct tk_name *name, const struct tk_addresses *found,
+                      const ticketing_error *error, int64_t now_ns)
 {
     struct tk_link_event event = {.kind = TK_LINK_EVENT_NONE};
-    tk_link_resolved(link, addresses, now_ns, &event);
+    tk_link_resolved(&core->link, name, found, error, now_ns, &event);
+    tk_handle_link_event(core, &event, now_ns);
+}
+
+void tk_core_use_last_answer(struct tk_core *core, struct tk_link *link, int64_t now_ns)
+{
+    struct tk_link_event event = {.kind = TK_LINK_EVENT_NONE};
+    tk_link_use_last_answer(link, now_ns, &event);
     tk_handle_link_event(core, &event, now_ns);
 }
 
@@ -90,6 +100,9 @@ void tk_core_on_time(struct tk_core *core, int64_t now_ns)
             tk_link_on_deadline(TK_CONTAINER(alarm, struct tk_link, alarm), !tk_list_is_empty(&core->pending), now_ns,
                                 &event);
             tk_handle_link_event(core, &event, now_ns);
+            break;
+        case TK_OWNER_NAMES:
+            tk_names_refresh(&core->names, now_ns);
             break;
         case TK_OWNER_CLOSING:
             tk_tick_close(core, now_ns);

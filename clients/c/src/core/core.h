@@ -7,7 +7,10 @@
  * - Use the core from one thread at a time, and pass in the time of a monotonic clock.
  * - After each call, make its two connections match `link` and `scout`. A new `serial` means that the
  *   old socket must be closed, and `state` says whether to resolve a name, connect, or stay closed.
- * - Report what happens with tk_core_resolved(), tk_core_receive() and tk_core_disconnected().
+ * - To resolve a name, call tk_link_resolving(). That and tk_core_on_time() may start look-ups. Get them
+ *   from tk_names_take(), and report each to tk_core_resolved() exactly once, even after its attempt
+ *   has ended. Until then, the core starts no other look-up of that name.
+ * - Report what happens to a connection with tk_core_receive() and tk_core_disconnected().
  * - Write the bytes from tk_core_output(), wake the callers in `done`, and pass `notices` to the hooks.
  * - Call tk_core_on_time() at tk_next_due(), after reading the sockets, so that a reply that has
  *   already arrived doesn't time out.
@@ -53,6 +56,7 @@
 
 #include "close_timer.h"
 #include "link.h"
+#include "names.h"
 
 #include <string.h>
 
@@ -222,6 +226,7 @@ void tk_waits_free(struct tk_waits *waits);
 struct tk_core {
     const struct tk_settings *settings;
     struct tk_deadlines deadlines;
+    struct tk_names names;
     struct tk_link link, scout;
     uint64_t last_id;
     struct tk_table requests;
@@ -262,8 +267,12 @@ ticketing_status tk_core_ping(struct tk_core *core, struct tk_call *call, int64_
 void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns);
 void tk_core_cancel(struct tk_core *core, struct tk_call *call, int64_t now_ns);
 
+/* Reports the end of a look-up. If it failed, `found` is NULL, and `error` says why. */
+void tk_core_resolved(struct tk_core *core, struct tk_name *name, const struct tk_addresses *found,
+                      const ticketing_error *error, int64_t now_ns);
+/* Lets an attempt go on with its name's last answer, instead of a look-up. */
+void tk_core_use_last_answer(struct tk_core *core, struct tk_link *link, int64_t now_ns);
 /* Notifications from the driver. `link` is the core's link or its scout. */
-void tk_core_resolved(struct tk_core *core, struct tk_link *link, const struct tk_addresses *addresses, int64_t now_ns);
 void tk_core_disconnected(struct tk_core *core, struct tk_link *link, const ticketing_error *error, int64_t now_ns);
 void tk_core_receive(struct tk_core *core, struct tk_link *link, const uint8_t *data, size_t size, int64_t now_ns);
 void tk_core_on_time(struct tk_core *core, int64_t now_ns);

@@ -75,18 +75,13 @@ static bool parse_leader(const struct tk_reply *reply, struct tk_endpoint *leade
     return reply->tail_size == 0 || tk_parse_address((const char *)reply->tail, reply->tail_size, 0, leader);
 }
 
-static void record_leader(struct tk_link *link, const struct tk_endpoint *leader)
-{
-    link->rounds.leader = *leader;
-    link->rounds.named_by = link->endpoint;
-}
-
 static void become_ready(struct tk_link *link, uint16_t keepalive_s, int64_t now_ns, struct tk_link_event *event)
 {
     link->state = TK_LINK_READY;
     if (link->first_connection)
         link->backoff.step = 0;
     link->first_connection = false;
+    tk_names_served(link->names, link->welcome.role, now_ns);
     memcpy(link->served_secret, link->secret, sizeof link->secret);
     link->silence = tk_silence_begin(keepalive_s, link->welcome.role == TICKETING_ROLE_LEADER, now_ns);
     if (link->ready_ns != 0)
@@ -130,13 +125,14 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
     }
     link->rounds.is_welcomed = true;
     if (!tk_service_admits(&link->service, welcome->fingerprint, welcome->code, now_ns)) {
+        link->names->is_trusted = false; /* Only fresh addresses may move the client. */
         error = tk_error(TICKETING_CONNECTION, "it belongs to another service than this client's");
         tk_link_close_with_error(link, &error, now_ns, event);
         return NULL;
     }
     switch (welcome->code) {
     case TICKETING_ROLE_FOLLOWER:
-        record_leader(link, &leader);
+        tk_rounds_leader_named(&link->rounds, &leader, &link->endpoint);
         link->rounds.met_follower = true;
         error = tk_error(TICKETING_CONNECTION, "a follower whose leader is %s", tk_format_endpoint(&leader).text);
         tk_link_close_with_error(link, &error, now_ns, event);
@@ -148,7 +144,7 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
         return NULL;
     }
     if (leader.host[0])
-        record_leader(link, &leader);
+        tk_rounds_leader_named(&link->rounds, &leader, &link->endpoint);
     become_ready(link, welcome->keepalive_s, now_ns, event);
     return NULL;
 }
@@ -196,7 +192,7 @@ static const char *on_redirect(struct tk_link *link, const struct tk_reply *repl
     if (leader.host[0] && link->state == TK_LINK_LEADERLESS)
         tk_service_has_leader(&link->service, link->welcome.fingerprint);
     tk_rounds_try_again(&link->rounds, &leader);
-    record_leader(link, &leader);
+    tk_rounds_leader_named(&link->rounds, &leader, &link->endpoint);
     ticketing_error error = tk_error(TICKETING_CONNECTION, "the server redirects clients %s%s",
                                      leader.host[0] ? "to " : "elsewhere", tk_format_endpoint(&leader).text);
     tk_link_close_with_error(link, &error, now_ns, event);

@@ -17,6 +17,11 @@ static int64_t connect_ms(const struct tk_link *link)
     return has_others ? TICKETING_CLIENT_CONNECT_TIMEOUT_SEVERAL_MS : TICKETING_CLIENT_CONNECT_TIMEOUT_MS;
 }
 
+static bool is_at_kept_address(const struct tk_link *link)
+{
+    return tk_names_is_kept(link->names, &(struct tk_attempt){link->endpoint, link->ip});
+}
+
 static void reset_buffers(struct tk_link *link)
 {
     link->greeting_size = link->frame_size = link->input_size = link->output_size = 0;
@@ -45,6 +50,11 @@ static bool end_round(struct tk_link *link, int64_t now_ns, struct tk_link_event
         return true;
     }
     set_alarm(link, TK_NEVER);
+    link->names->has_round_failed = true;
+    if (tk_names_awaits_answer(link->names, now_ns)) {
+        tk_link_schedule_reconnect(link, now_ns);
+        return false;
+    }
     event->kind = TK_LINK_EVENT_ROUND_FAILED;
     event->error = tk_rounds_result(rounds);
     return false;
@@ -55,6 +65,7 @@ static void begin_attempt(struct tk_link *link, bool falls_back, int64_t now_ns)
     bool is_name = link->endpoint.port != 0 && link->ip.any.sa_family == AF_UNSPEC;
     link->serial++;
     link->state = is_name ? TK_LINK_RESOLVING : TK_LINK_CONNECTING;
+    link->awaited = NULL;
     link->has_replied = false;
     link->falls_back = falls_back;
     link->alarm.stalls = 0;
@@ -74,13 +85,95 @@ void tk_link_try_next(struct tk_link *link, int64_t now_ns, struct tk_link_event
     link->may_repeat = link->state == TK_LINK_CONNECTING;
 }
 
-void tk_link_resolved(struct tk_link *link, const struct tk_addresses *addresses, int64_t now_ns,
-                      struct tk_link_event *event)
+/* Look-ups. */
+
+void tk_link_resolving(struct tk_link *link, int64_t now_ns)
 {
-    link->addresses = *addresses;
-    tk_rounds_resolved(&link->rounds, addresses);
+    link->awaited = tk_names_get(link->names, link->endpoint.host);
+    set_alarm(link, tk_names_look_up(link->names, link->awaited, now_ns));
+}
+
+static bool awaits(const struct tk_link *link, const struct tk_name *name)
+{
+    return link->state == TK_LINK_RESOLVING && link->awaited == name;
+}
+
+static void queue_last_answer(struct tk_link *link, const struct tk_endpoint *endpoint)
+{
+    const struct tk_addresses *answer = &tk_names_get(link->names, endpoint->host)->answer;
+    tk_rounds_resolved(&link->rounds, endpoint, answer);
+    if (answer->count > 0)
+        link->resolved = *endpoint;
+}
+
+static void queue_kept_addresses(struct tk_link *link)
+{
+    link->service.has_guessed = true;
+    queue_last_answer(link, &link->endpoint);
+}
+
+void tk_link_use_last_answer(struct tk_link *link, int64_t now_ns, struct tk_link_event *event)
+{
+    queue_last_answer(link, &link->endpoint);
     tk_link_try_next(link, now_ns, event);
 }
+
+/* Tries a name's new addresses next, although the attempt that asked for them is over. */
+static void use_late_answer(struct tk_link *link, const struct tk_name *name, uint16_t port, int64_t now_ns,
+                            struct tk_link_event *event)
+{
+    struct tk_endpoint endpoint = {.port = port};
+    memcpy(endpoint.host, name->host, sizeof endpoint.host);
+    if (link->state == TK_LINK_CONNECTING && is_at_kept_address(link)) {
+        ticketing_error error = tk_error(TICKETING_CONNECTION, "a look-up has found newer addresses");
+        tk_rounds_failed(&link->rounds, &link->endpoint, &error);
+    } else if (link->state == TK_LINK_BACKING_OFF) {
+        link->rounds.extra = 0;
+        tk_rounds_begin(&link->rounds);
+    } else if (awaits(link, NULL)) { /* The driver has not begun this attempt's look-up, which may be as slow. */
+        tk_rounds_put_back(&link->rounds);
+    } else {
+        tk_rounds_resolved(&link->rounds, &endpoint, &name->answer);
+        return;
+    }
+    queue_last_answer(link, &endpoint);
+    tk_link_try_next(link, now_ns, event);
+}
+
+void tk_link_resolved(struct tk_link *link, struct tk_name *name, const struct tk_addresses *found,
+                      const ticketing_error *error, int64_t now_ns, struct tk_link_event *event)
+{
+    uint16_t skipped_port = tk_names_ended(link->names, name, found, now_ns);
+    if (awaits(link->scout, name)) {
+        tk_link_use_last_answer(link->scout, now_ns, event);
+    } else if (awaits(link, name) && found) {
+        tk_link_use_last_answer(link, now_ns, event);
+    } else if (awaits(link, name)) {
+        /* The name may be gone with its node, whose old address would be silent. So the others get a round first. */
+        if (link->names->is_trusted && link->names->has_round_failed)
+            queue_kept_addresses(link);
+        tk_link_close_with_error(link, error, now_ns, event);
+    } else if (skipped_port != 0) {
+        use_late_answer(link, name, skipped_port, now_ns, event);
+    }
+}
+
+static ticketing_error unresolved_error(int limit_ms)
+{
+    return tk_error(TICKETING_CONNECTION, "the name did not resolve within %d ms", limit_ms);
+}
+
+/* Stops waiting for a look-up, which goes on, and tries the name's kept addresses. */
+static void skip_look_up(struct tk_link *link, int64_t now_ns, struct tk_link_event *event)
+{
+    ticketing_error error = unresolved_error(TICKETING_CLIENT_RESOLVE_FRESH_MS);
+    if (!link->suspect)
+        link->awaited->skipped_port = link->endpoint.port;
+    queue_kept_addresses(link);
+    tk_link_close_with_error(link, &error, now_ns, event);
+}
+
+/* Rounds and connections. */
 
 static void begin_round(struct tk_link *link, int64_t now_ns, struct tk_link_event *event)
 {
@@ -131,6 +224,22 @@ void tk_link_pause_reconnects(struct tk_link *link, int64_t until_ns)
     }
 }
 
+static void on_attempt_failed(struct tk_link *link, ticketing_error error, int64_t now_ns, struct tk_link_event *event)
+{
+    bool is_refused = error.status == TICKETING_AUTH && !link->suspect;
+    bool falls_back = is_refused && link->service.is_known && strcmp(link->secret, link->served_secret) != 0;
+    if (is_refused && is_at_kept_address(link)) { /* The address may be a stranger's by now. */
+        error.status = TICKETING_CONNECTION;
+        if (!falls_back)
+            link->names->is_trusted = false;
+    }
+    tk_rounds_failed(&link->rounds, &link->endpoint, &error);
+    if (falls_back)
+        begin_attempt(link, true, now_ns);
+    else
+        tk_link_try_next(link, now_ns, event);
+}
+
 /*
  * Cleans up after a connection closes. If the connection was fully established, reports it as lost.
  * Otherwise, records the failed attempt and tries the next endpoint.
@@ -147,17 +256,14 @@ void tk_link_close_with_error(struct tk_link *link, const ticketing_error *error
             begin_attempt(link, link->falls_back, now_ns);
             return;
         }
-        tk_rounds_failed(&link->rounds, &link->endpoint, error);
-        if (error->status == TICKETING_AUTH && link->service.is_known && strcmp(link->secret, link->served_secret) != 0)
-            begin_attempt(link, true, now_ns);
-        else
-            tk_link_try_next(link, now_ns, event);
+        on_attempt_failed(link, *error, now_ns, event);
         return;
     }
     tk_scout_stop(link->scout);
     link->state = TK_LINK_BACKING_OFF;
     link->rounds.lost = link->endpoint;
     link->rounds.lost_ip = link->ip;
+    tk_names_lost(link->names);
     if (now_ns - link->ready_ns >= TICKETING_CLIENT_BACKOFF_RESET_MS * TK_NS_PER_MS)
         link->backoff.step = 0;
     else if (link->has_replied)
@@ -184,8 +290,10 @@ void tk_link_on_protocol_error(struct tk_link *link, const char *why, int64_t no
 
 void tk_link_close(struct tk_link *link)
 {
-    if (link->scout)
+    if (link->scout) {
         tk_scout_stop(link->scout);
+        tk_alarm_clear(link->deadlines, &link->names->alarm);
+    }
     link->state = TK_LINK_ENDED;
     reset_buffers(link);
     set_alarm(link, TK_NEVER);
@@ -317,8 +425,11 @@ void tk_link_on_deadline(struct tk_link *link, bool awaits_reply, int64_t now_ns
             begin_round(link, now_ns, event);
         return;
     case TK_LINK_RESOLVING:
-        error = tk_error(TICKETING_CONNECTION, "the name did not resolve within %d ms",
-                         TICKETING_CLIENT_RESOLVE_TIMEOUT_MS);
+        if (link->awaited && link->names->is_trusted) {
+            skip_look_up(link, now_ns, event);
+            return;
+        }
+        error = unresolved_error(TICKETING_CLIENT_RESOLVE_TIMEOUT_MS);
         break;
     case TK_LINK_CONNECTING:
         error = tk_error(TICKETING_CONNECTION,

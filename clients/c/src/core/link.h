@@ -23,7 +23,7 @@ struct tk_endpoint {
     uint16_t port;                              /* 0: a Unix socket */
 };
 
-/* An IP address and port. Unused bytes are zero, so that two of them can be compared. */
+/* An IP address. The port and the unused bytes are zero, so that two of them can be compared. */
 union tk_ip {
     struct sockaddr_in6 v6;
     struct sockaddr_in v4;
@@ -34,7 +34,6 @@ enum { TK_ADDRESSES_MAX = 32 };
 
 /* The addresses of a host name. */
 struct tk_addresses {
-    struct tk_endpoint endpoint;
     size_t count;
     union tk_ip all[TK_ADDRESSES_MAX];
 };
@@ -52,8 +51,11 @@ struct tk_address {
 struct tk_address tk_format_endpoint(const struct tk_endpoint *endpoint);
 bool tk_same_endpoint(const struct tk_endpoint *one, const struct tk_endpoint *other);
 bool tk_same_ip(const union tk_ip *one, const union tk_ip *other);
+bool tk_has_address(const struct tk_addresses *addresses, const union tk_ip *ip);
 /* Stores the host's address in `ip` if it is an IP address. Returns false if the host is a name. */
 bool tk_literal_address(const struct tk_endpoint *endpoint, union tk_ip *ip);
+/* Whether the host has to be looked up. */
+bool tk_has_name(const struct tk_endpoint *endpoint);
 /* Narrows `text` and `size` so that they exclude leading and trailing white space. */
 void tk_trim(const char **text, size_t *size);
 /* Parses a server URL into `target`. On success, the caller must free `target->endpoints`. */
@@ -100,17 +102,16 @@ struct tk_attempts {
 struct tk_rounds {
     const struct tk_target *target;
     struct tk_endpoint leader, named_by, lost;
-    struct tk_endpoint retried; /* the new leader that gets a second attempt in this round, if any */
-    struct tk_endpoint *tried;
-    size_t tried_count, tried_room;
+    bool has_retried; /* a new leader has got a second attempt in this round */
     bool is_welcomed; /* a server of any role was authenticated in this round */
     bool has_auth_error;
     bool met_follower;
     bool skips_lost; /* the endpoint `lost` is left out, instead of being tried last */
     int extra;       /* how many extra rounds in a row followers have earned; 0 in an ordinary round */
     union tk_ip lost_ip;
-    struct tk_attempts pending; /* the resolved addresses that are yet to be tried, the next one last */
-    struct tk_attempts silent;  /* what has timed out since the last ordinary round began */
+    struct tk_attempts queue;  /* what is yet to be tried, the next one last */
+    struct tk_attempts tried;  /* what this round doesn't try again */
+    struct tk_attempts silent; /* what has timed out since the last ordinary round began */
     int system_error;
     char failures[800];
 };
@@ -122,11 +123,19 @@ struct tk_backoff {
 };
 
 int64_t tk_backoff_next(struct tk_backoff *backoff);
+/* Whether an attempt goes to one of the addresses of a host name. */
+bool tk_is_resolved_name(const struct tk_attempt *attempt);
 void tk_rounds_begin(struct tk_rounds *rounds);
 void tk_rounds_free(struct tk_rounds *rounds);
 /* Selects the next endpoint or address of this round. Returns false if none is left. */
 bool tk_rounds_next(struct tk_rounds *rounds, struct tk_attempt *next);
-void tk_rounds_resolved(struct tk_rounds *rounds, const struct tk_addresses *addresses);
+/* Tries the addresses of an endpoint's host name next. */
+void tk_rounds_resolved(struct tk_rounds *rounds, const struct tk_endpoint *endpoint,
+                        const struct tk_addresses *addresses);
+/* Records which endpoint leads, and tries it next. `leader` may be empty. */
+void tk_rounds_leader_named(struct tk_rounds *rounds, const struct tk_endpoint *leader, const struct tk_endpoint *by);
+/* Returns the attempt that was selected last to the front of the queue. */
+void tk_rounds_put_back(struct tk_rounds *rounds);
 /* Whether there is another endpoint, or another address of this one, which shortens the timeout. */
 bool tk_rounds_has_others(const struct tk_rounds *rounds, const struct tk_endpoint *endpoint);
 bool tk_rounds_earned_extra(const struct tk_rounds *rounds);
@@ -147,7 +156,7 @@ ticketing_error tk_rounds_result(const struct tk_rounds *rounds);
 enum tk_link_state {
     TK_LINK_IDLE,        /* no round is in progress; the next call or the alarm starts one */
     TK_LINK_BACKING_OFF, /* waiting to begin the next round */
-    TK_LINK_RESOLVING,   /* the driver is resolving a host name */
+    TK_LINK_RESOLVING,   /* waiting for the addresses of a host name */
     TK_LINK_CONNECTING,  /* the driver is connecting, or the greeting is incomplete */
     TK_LINK_HELLO_SENT,  /* waiting for the welcome */
     TK_LINK_LEADERLESS,  /* the node knows of no leader; waiting briefly for an L frame */
@@ -180,18 +189,23 @@ struct tk_welcome {
 /* Offsets in a greeting. */
 enum { TK_GREETING_MODE = TICKETING_GREETING_MAGIC_BYTES + 2, TK_GREETING_SLOT };
 
+struct tk_name;
+struct tk_names;
+
 struct tk_link {
     struct tk_link *scout;   /* set in the link that carries requests */
     struct tk_link *suspect; /* set in the scout: the link whose leader is silent */
     struct tk_alarm alarm;
     struct tk_deadlines *deadlines;
     const struct tk_settings *settings;
+    struct tk_names *names;
     struct tk_rounds rounds;
     struct tk_backoff backoff;
     enum tk_link_state state;
     uint64_t serial; /* identifies the connection or connection attempt */
     struct tk_endpoint endpoint;
-    struct tk_addresses addresses;                      /* of the endpoint that was resolved last */
+    struct tk_name *awaited;                            /* in TK_LINK_RESOLVING, from tk_link_resolving() on */
+    struct tk_endpoint resolved;                        /* the last one whose addresses a round got */
     union tk_ip ip;                                     /* the address of this connection, as in struct tk_attempt */
     uint32_t hellos;                                    /* also counts the scout's */
     char secret[TICKETING_SECRET_BYTES_MAX + 1];        /* of the latest hello */
@@ -218,8 +232,13 @@ struct tk_link {
 void tk_link_start(struct tk_link *link, int64_t now_ns);
 /* Resets the back-off and starts a round at once, unless one is under way. */
 void tk_link_reconnect_now(struct tk_link *link, int64_t now_ns);
-void tk_link_resolved(struct tk_link *link, const struct tk_addresses *addresses, int64_t now_ns,
-                      struct tk_link_event *event);
+/* Starts the look-up that the attempt needs, unless it is running, and limits the wait for it. */
+void tk_link_resolving(struct tk_link *link, int64_t now_ns);
+/* Handles the end of any look-up. If it failed, `found` is NULL, and `error` says why. */
+void tk_link_resolved(struct tk_link *link, struct tk_name *name, const struct tk_addresses *found,
+                      const ticketing_error *error, int64_t now_ns, struct tk_link_event *event);
+/* Goes on with the last answer for the attempt's host name, which may be empty. */
+void tk_link_use_last_answer(struct tk_link *link, int64_t now_ns, struct tk_link_event *event);
 /* Starts the round's next attempt: resolving a name, or connecting to an address. */
 void tk_link_try_next(struct tk_link *link, int64_t now_ns, struct tk_link_event *event);
 void tk_link_schedule_reconnect(struct tk_link *link, int64_t now_ns);

@@ -26,44 +26,24 @@ int64_t tk_backoff_next(struct tk_backoff *backoff)
     return base_ms * TK_NS_PER_MS - spread_ns + (int64_t)((uint64_t)tk_get(digest, 4) * (uint64_t)spread_ns >> 31);
 }
 
-void tk_rounds_begin(struct tk_rounds *rounds)
+bool tk_is_resolved_name(const struct tk_attempt *attempt)
 {
-    rounds->tried_count = rounds->pending.count = 0;
-    rounds->met_follower = false;
-    rounds->retried.host[0] = '\0';
-    if (rounds->extra > 0)
+    return attempt->ip.any.sa_family != AF_UNSPEC && tk_has_name(&attempt->endpoint);
+}
+
+static void add(struct tk_attempts *attempts, const struct tk_attempt *attempt)
+{
+    attempts->all = tk_reallocate(attempts->all, (attempts->count + 1) * sizeof *attempt);
+    attempts->all[attempts->count++] = *attempt;
+}
+
+static void put_first(struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
+{
+    struct tk_attempt attempt = {.endpoint = *endpoint};
+    if (endpoint->host[0] == '\0')
         return;
-    rounds->silent.count = 0;
-    rounds->is_welcomed = rounds->has_auth_error = false;
-    rounds->system_error = 0;
-    rounds->failures[0] = '\0';
-}
-
-void tk_rounds_free(struct tk_rounds *rounds)
-{
-    free(rounds->tried);
-    free(rounds->pending.all);
-    free(rounds->silent.all);
-}
-
-static size_t place_of(const struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
-{
-    size_t at = 0;
-    while (at < rounds->tried_count && !tk_same_endpoint(&rounds->tried[at], endpoint))
-        at++;
-    return at;
-}
-
-static bool try_if_new(struct tk_rounds *rounds, const struct tk_endpoint *endpoint, struct tk_endpoint *next)
-{
-    if (endpoint->host[0] == '\0' || place_of(rounds, endpoint) < rounds->tried_count)
-        return false;
-    if (rounds->tried_count == rounds->tried_room) {
-        rounds->tried_room = rounds->tried_room ? rounds->tried_room * 2 : 4;
-        rounds->tried = tk_reallocate(rounds->tried, rounds->tried_room * sizeof *rounds->tried);
-    }
-    rounds->tried[rounds->tried_count++] = *next = *endpoint;
-    return true;
+    tk_literal_address(endpoint, &attempt.ip);
+    add(&rounds->queue, &attempt);
 }
 
 static bool is_listed(const struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
@@ -74,67 +54,85 @@ static bool is_listed(const struct tk_rounds *rounds, const struct tk_endpoint *
     return false;
 }
 
-static bool next_listed(struct tk_rounds *rounds, struct tk_endpoint *next)
+/*
+ * The last known leader comes first, followed by the configured endpoints in order. If a connection
+ * was just lost, its endpoint is tried last. An extra round skips whatever has timed out.
+ */
+void tk_rounds_begin(struct tk_rounds *rounds)
 {
-    for (size_t i = 0; i < rounds->target->count; i++) {
-        const struct tk_endpoint *endpoint = &rounds->target->endpoints[i];
-        if (!tk_same_endpoint(endpoint, &rounds->lost) && try_if_new(rounds, endpoint, next))
-            return true;
+    rounds->tried.count = rounds->queue.count = 0;
+    rounds->met_follower = rounds->has_retried = false;
+    if (!rounds->skips_lost && is_listed(rounds, &rounds->lost))
+        put_first(rounds, &rounds->lost);
+    for (size_t i = rounds->target->count; i-- > 0;)
+        if (!tk_same_endpoint(&rounds->target->endpoints[i], &rounds->lost))
+            put_first(rounds, &rounds->target->endpoints[i]);
+    put_first(rounds, &rounds->leader);
+    if (rounds->extra > 0) {
+        for (size_t i = 0; i < rounds->silent.count; i++)
+            add(&rounds->tried, &rounds->silent.all[i]);
+        return;
     }
-    return !rounds->skips_lost && is_listed(rounds, &rounds->lost) && try_if_new(rounds, &rounds->lost, next);
+    rounds->silent.count = 0;
+    rounds->is_welcomed = rounds->has_auth_error = false;
+    rounds->system_error = 0;
+    rounds->failures[0] = '\0';
 }
 
-static bool is_skipped(const struct tk_rounds *rounds, const struct tk_attempt *attempt)
+void tk_rounds_free(struct tk_rounds *rounds)
 {
-    if (tk_same_endpoint(&rounds->retried, &attempt->endpoint))
-        return false;
-    for (size_t i = 0; rounds->extra > 0 && i < rounds->silent.count; i++)
-        if (tk_same_endpoint(&rounds->silent.all[i].endpoint, &attempt->endpoint) &&
-            tk_same_ip(&rounds->silent.all[i].ip, &attempt->ip))
+    free(rounds->queue.all);
+    free(rounds->tried.all);
+    free(rounds->silent.all);
+}
+
+static bool was_tried(const struct tk_rounds *rounds, const struct tk_attempt *attempt)
+{
+    for (size_t i = 0; i < rounds->tried.count; i++)
+        if (tk_same_endpoint(&rounds->tried.all[i].endpoint, &attempt->endpoint) &&
+            tk_same_ip(&rounds->tried.all[i].ip, &attempt->ip))
             return true;
     return false;
 }
 
-/*
- * The last known leader comes first, followed by the remaining addresses of a resolved name, and by
- * the configured endpoints in order. If a connection was just lost, its endpoint is tried last. An
- * extra round skips whatever has timed out.
- */
 bool tk_rounds_next(struct tk_rounds *rounds, struct tk_attempt *next)
 {
-    do {
-        bool is_leader = try_if_new(rounds, &rounds->leader, &next->endpoint);
-        if (!is_leader && rounds->pending.count > 0)
-            *next = rounds->pending.all[--rounds->pending.count];
-        else if (is_leader || next_listed(rounds, &next->endpoint))
-            tk_literal_address(&next->endpoint, &next->ip);
-        else
-            return false;
-    } while (is_skipped(rounds, next));
-    return true;
+    while (rounds->queue.count > 0) {
+        *next = rounds->queue.all[--rounds->queue.count];
+        if (!was_tried(rounds, next)) {
+            add(&rounds->tried, next);
+            return true;
+        }
+    }
+    return false;
 }
 
-static void add(struct tk_attempts *attempts, const struct tk_attempt *attempt)
-{
-    attempts->all = tk_reallocate(attempts->all, (attempts->count + 1) * sizeof *attempt);
-    attempts->all[attempts->count++] = *attempt;
-}
+void tk_rounds_put_back(struct tk_rounds *rounds) { add(&rounds->queue, &rounds->tried.all[--rounds->tried.count]); }
 
 /* The addresses are tried in order, except that the one that was lost last comes last. */
-void tk_rounds_resolved(struct tk_rounds *rounds, const struct tk_addresses *addresses)
+void tk_rounds_resolved(struct tk_rounds *rounds, const struct tk_endpoint *endpoint,
+                        const struct tk_addresses *addresses)
 {
     for (int is_lost = 1; is_lost >= 0; is_lost--)
         for (size_t i = addresses->count; i-- > 0;)
             if (tk_same_ip(&addresses->all[i], &rounds->lost_ip) == is_lost)
-                add(&rounds->pending, &(struct tk_attempt){addresses->endpoint, addresses->all[i]});
+                add(&rounds->queue, &(struct tk_attempt){*endpoint, addresses->all[i]});
+}
+
+void tk_rounds_leader_named(struct tk_rounds *rounds, const struct tk_endpoint *leader, const struct tk_endpoint *by)
+{
+    rounds->leader = *leader;
+    rounds->named_by = *by;
+    put_first(rounds, leader);
 }
 
 bool tk_rounds_has_others(const struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
 {
-    const struct tk_attempts *pending = &rounds->pending;
-    for (size_t i = pending->count; i > 0 && tk_same_endpoint(&pending->all[i - 1].endpoint, endpoint); i--)
-        if (!is_skipped(rounds, &pending->all[i - 1]))
+    for (size_t i = 0; i < rounds->queue.count; i++) {
+        const struct tk_attempt *other = &rounds->queue.all[i];
+        if (tk_same_endpoint(&other->endpoint, endpoint) && tk_is_resolved_name(other) && !was_tried(rounds, other))
             return true;
+    }
     return rounds->target->count > 1;
 }
 
@@ -177,12 +175,13 @@ void tk_rounds_failed(struct tk_rounds *rounds, const struct tk_endpoint *endpoi
 
 void tk_rounds_try_again(struct tk_rounds *rounds, const struct tk_endpoint *endpoint)
 {
-    size_t at = place_of(rounds, endpoint);
-    if (endpoint->host[0] == '\0' || rounds->retried.host[0] != '\0')
+    struct tk_attempts *tried = &rounds->tried;
+    if (endpoint->host[0] == '\0' || rounds->has_retried)
         return;
-    rounds->retried = *endpoint;
-    if (at < rounds->tried_count)
-        rounds->tried[at] = rounds->tried[--rounds->tried_count];
+    rounds->has_retried = true;
+    for (size_t i = tried->count; i-- > 0;)
+        if (tk_same_endpoint(&tried->all[i].endpoint, endpoint))
+            tried->all[i] = tried->all[--tried->count];
 }
 
 ticketing_error tk_rounds_result(const struct tk_rounds *rounds)

@@ -47,8 +47,7 @@ static void switch_to_leader(struct tk_link *link, const struct tk_endpoint *lea
 {
     ticketing_error error =
         tk_error(TICKETING_CONNECTION, "the server is silent, and %s leads now", tk_format_endpoint(leader).text);
-    link->rounds.leader = *leader;
-    link->rounds.named_by = link->endpoint;
+    tk_rounds_leader_named(&link->rounds, leader, &link->endpoint);
     tk_link_close_with_error(link, &error, now_ns, event);
     link->backoff.step = 0;
 }

@@ -7,7 +7,7 @@ static bool is_own(const struct tk_service *service, const uint8_t *fingerprint)
 
 static void begin_round(struct tk_service *service)
 {
-    service->met_other = service->met_own = service->met_own_leader = false;
+    service->met_other = service->met_own = service->met_own_leader = service->has_guessed = false;
 }
 
 bool tk_service_admits(struct tk_service *service, const uint8_t *fingerprint, uint8_t role, int64_t now_ns)
@@ -39,7 +39,8 @@ bool tk_service_on_round_failed(struct tk_service *service, int64_t now_ns)
 {
     bool has_waited = service->leaderless_ns <= now_ns - TICKETING_CLIENT_MOVE_WAIT_MS * TK_NS_PER_MS;
     bool could_move = service->may_move;
-    service->may_move = service->met_other && !service->met_own_leader && (has_waited || !service->met_own);
+    bool is_gone = !service->met_own_leader && (has_waited || !service->met_own);
+    service->may_move = service->met_other && is_gone && !service->has_guessed;
     begin_round(service);
     return service->may_move && !could_move;
 }

@@ -11,6 +11,7 @@ struct tk_service {
     bool is_known, may_move, has_warned_of_single;
     uint8_t fingerprint[TICKETING_FINGERPRINT_BYTES];
     bool met_other, met_own, met_own_leader; /* in this round */
+    bool has_guessed;                        /* the round relied on kept addresses, and may have missed this service */
     int64_t leaderless_ns;                   /* since when its nodes have known no leader, or TK_NEVER */
     uint64_t highest_token;
     uint64_t earlier_token; /* the highest of all earlier connections */

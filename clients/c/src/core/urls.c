@@ -32,6 +32,14 @@ bool tk_same_ip(const union tk_ip *one, const union tk_ip *other)
     return memcmp(&one->v6, &other->v6, sizeof one->v6) == 0;
 }
 
+bool tk_has_address(const struct tk_addresses *addresses, const union tk_ip *ip)
+{
+    for (size_t i = 0; i < addresses->count; i++)
+        if (tk_same_ip(&addresses->all[i], ip))
+            return true;
+    return false;
+}
+
 bool tk_literal_address(const struct tk_endpoint *endpoint, union tk_ip *ip)
 {
     memset(ip, 0, sizeof *ip);
@@ -39,16 +47,20 @@ bool tk_literal_address(const struct tk_endpoint *endpoint, union tk_ip *ip)
         return true;
     if (inet_pton(AF_INET, endpoint->host, &ip->v4.sin_addr) == 1) {
         ip->v4.sin_family = AF_INET;
-        ip->v4.sin_port = htons(endpoint->port);
         return true;
     }
     if (inet_pton(AF_INET6, endpoint->host, &ip->v6.sin6_addr) == 1) {
         ip->v6.sin6_family = AF_INET6;
-        ip->v6.sin6_port = htons(endpoint->port);
         return true;
     }
     memset(ip, 0, sizeof *ip);
     return false;
+}
+
+bool tk_has_name(const struct tk_endpoint *endpoint)
+{
+    union tk_ip unused;
+    return !tk_literal_address(endpoint, &unused);
 }
 
 static bool is_space(char byte) { return byte == ' ' || (byte >= '\t' && byte <= '\r'); }

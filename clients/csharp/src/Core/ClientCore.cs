@@ -17,8 +17,10 @@ namespace Ticketing.Core
     /// the machine is suspended.</item>
     /// <item>After each call, perform the effects from <see cref="TakeEffects"/> in order. The program's code must
     /// run outside the driver's lock.</item>
-    /// <item>Report what happens to each lookup and connection, with its serial number: <see cref="Resolved"/>,
-    /// <see cref="Receive"/> and <see cref="Disconnected"/>. The core ignores outdated serial numbers.</item>
+    /// <item>Report what happens to each connection, with its serial number: <see cref="Receive"/> and
+    /// <see cref="Disconnected"/>. The core ignores outdated serial numbers.</item>
+    /// <item>Answer each <see cref="Resolve"/> effect exactly once, with <see cref="Resolved"/> or
+    /// <see cref="NotResolved"/>. Until then, the core asks for no other look-up of that name.</item>
     /// <item>After each call, send the bytes from <see cref="WriteOutput"/>. A request counts as sent once its
     /// bytes are taken.</item>
     /// <item>Call <see cref="OnTime"/> when <see cref="Deadlines.NextNs"/> is reached. Any call can move that
@@ -82,6 +84,7 @@ namespace Ticketing.Core
             Settings = settings;
             Requests = new Requests(this);
             Tickets = new Tickets(this);
+            Names = new Names(this);
             Link = new Link(this);
         }
 
@@ -90,6 +93,7 @@ namespace Ticketing.Core
         internal Stalls Stalls { get; } = new Stalls();
         internal Requests Requests { get; }
         internal Tickets Tickets { get; }
+        internal Names Names { get; }
         internal Link Link { get; }
 
         /// <summary>Whether the client has finished closing.</summary>
@@ -134,8 +138,12 @@ namespace Ticketing.Core
         }
 
         /// <summary>Handles the addresses that a host name has resolved to.</summary>
-        internal void Resolved(ulong serial, IReadOnlyList<string> addresses, long nowNs) =>
-            HandleLinkEvent(Link.Resolved(serial, addresses, nowNs), nowNs);
+        internal void Resolved(string host, IReadOnlyList<string> addresses, long nowNs) =>
+            HandleLinkEvent(Link.Resolved(host, addresses, nowNs), nowNs);
+
+        /// <summary>Handles a failed look-up.</summary>
+        internal void NotResolved(string host, Failure failure, long nowNs) =>
+            HandleLinkEvent(Link.NotResolved(host, failure, nowNs), nowNs);
 
         /// <summary>Handles a closed or broken connection, or a failed connection attempt.</summary>
         internal void Disconnected(ulong serial, Failure failure, long nowNs) =>
@@ -154,6 +162,8 @@ namespace Ticketing.Core
                     HandleLinkEvent(Link.OnDeadline(nowNs), nowNs);
                 else if (due is Scout scout)
                     scout.TryNext(nowNs);
+                else if (due == Names)
+                    Names.Refresh(nowNs);
                 else if (due == closeAlarm)
                     TickClose(nowNs);
                 // Any other deadline belongs to the fake server. It can be ignored here, because the fake

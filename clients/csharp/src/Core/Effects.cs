@@ -77,17 +77,12 @@ namespace Ticketing.Core
         internal byte[] Frame { get; }
     }
 
-    /// <summary>Asks the driver to look up the addresses of an endpoint's host name.</summary>
+    /// <summary>Asks the driver to look up a host name, and to report the result once, however late.</summary>
     internal sealed class Resolve : Effect
     {
-        internal Resolve(ulong serial, Endpoint endpoint)
-        {
-            Serial = serial;
-            Endpoint = endpoint;
-        }
+        internal Resolve(string host) => Host = host;
 
-        internal ulong Serial { get; }
-        internal Endpoint Endpoint { get; }
+        internal string Host { get; }
     }
 
     /// <summary>Asks the driver to abort the connection or connection attempt with the given serial number,

@@ -280,6 +280,7 @@ namespace Ticketing.Core
             Tickets.MarkAllLost(reason, areReleasedLater: false);
             FailPending(failure, nowNs);
             Link.Close();
+            effects.RemoveAll(effect => effect is Resolve); // The driver has not begun these look-ups yet.
             Deadlines.Clear(closeAlarm);
             isClosing = false;
             foreach (var call in closing)

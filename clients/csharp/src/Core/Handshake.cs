@@ -138,7 +138,10 @@ namespace Ticketing.Core
         {
             rounds.IsWelcomed = true;
             if (!Service.Admits(welcome, nowNs))
+            {
+                core.Names.IsTrusted = false; // Only fresh addresses may move the client.
                 return DropConnection("it belongs to another service than this client's", nowNs);
+            }
             if (welcome.Role == RoleUnknown)
             {
                 state = LinkState.Leaderless;
@@ -160,6 +163,7 @@ namespace Ticketing.Core
                 backoff.Reset();
             isFirstConnection = false;
             Service.Served(Endpoint, welcome);
+            core.Names.Served(welcome, nowNs);
             silence = new Silence(welcome.KeepaliveNs, welcome.Role == RoleLeader, nowNs);
             if (servedSecret != null)
                 silence.ReconnectedNs = nowNs;

@@ -1,5 +1,4 @@
 using System;
-using System.Collections.Generic;
 using System.Linq;
 using Ticketing.Wire;
 using static Ticketing.ConstantsGen;
@@ -19,7 +18,7 @@ namespace Ticketing.Core
         /// <summary>Waiting briefly before an extra round, which a follower's answer has earned.</summary>
         Pausing,
 
-        /// <summary>The driver is looking up a host name.</summary>
+        /// <summary>The attempt waits for the look-up of a host name, and has no connection.</summary>
         Resolving,
 
         /// <summary>The driver is connecting, or the greeting has not been fully received.</summary>
@@ -54,6 +53,7 @@ namespace Ticketing.Core
         private Handshake handshake;
         private Silence silence = new Silence(0, isLeader: false, 0);
         private Scout? scout;
+        private int connectMs;
         private long readyNs;
 
         /// <summary>The secret with which the client was last served.</summary>
@@ -97,8 +97,6 @@ namespace Ticketing.Core
 
         /// <summary>Whether a connection is open or being opened.</summary>
         private bool Exists => state >= LinkState.Resolving && state <= LinkState.Ready;
-
-        private int ConnectMs => rounds.HasOthers ? ClientConnectTimeoutSeveralMs : ClientConnectTimeoutMs;
 
         // Methods called by the core.
 
@@ -175,6 +173,8 @@ namespace Ticketing.Core
         /// <summary>Drops the connection in any state, and starts no round.</summary>
         internal void Reset()
         {
+            if (IsReady)
+                core.Names.Lost();
             Close();
             state = LinkState.BackingOff;
         }
@@ -199,24 +199,14 @@ namespace Ticketing.Core
         internal void Close()
         {
             StopScouting();
-            if (Exists)
-                core.Emit(new Disconnect(Serial));
+            EmitDisconnect();
             state = LinkState.Ended;
+            core.Deadlines.Clear(core.Names);
             core.Deadlines.Clear(Alarm);
             Outbox.Clear();
         }
 
         // Notifications from the driver.
-
-        /// <summary>Starts to try the addresses of the name that was looked up.</summary>
-        internal LinkEvent? Resolved(ulong serial, IReadOnlyList<string> addresses, long nowNs)
-        {
-            ScoutOf(serial)?.Resolved(addresses, nowNs);
-            if (serial != Serial || state != LinkState.Resolving)
-                return null;
-            rounds.Resolved(addresses);
-            return TryNext(nowNs);
-        }
 
         /// <summary>Records that requests have been written to the connection.</summary>
         internal void OnWrite(long nowNs)
@@ -303,9 +293,9 @@ namespace Ticketing.Core
                 case LinkState.Pausing:
                     return TryNext(nowNs);
                 case LinkState.Resolving:
-                    return TimedOut($"the name \"{Endpoint.Host}\" did not resolve within {ClientResolveTimeoutMs} ms", nowNs);
+                    return StopAwaiting(nowNs);
                 case LinkState.Connecting:
-                    return TimedOut($"no greeting within {ConnectMs} ms (check the port, and whether it speaks TLS: use " +
+                    return TimedOut($"no greeting within {connectMs} ms (check the port, and whether it speaks TLS: use " +
                                     "ticketings:// if it does, or else ticketing://; " +
                                     "a service mesh must treat the port as plain TCP)", nowNs);
                 case LinkState.HelloSent:
@@ -337,15 +327,15 @@ namespace Ticketing.Core
             if (address == null)
             {
                 state = LinkState.Resolving;
-                core.Deadlines.Set(Alarm, nowNs + ClientResolveTimeoutMs * Time.NsPerMs);
-                core.Emit(new Resolve(Serial, Endpoint));
+                core.Deadlines.Set(Alarm, core.Names.LookUp(Endpoint.Host, nowNs));
                 return null;
             }
             state = LinkState.Connecting;
             Outbox.Clear();
             handshake = new Handshake(core);
             HasReplied = fallsBack = false;
-            core.Deadlines.Set(Alarm, nowNs + ConnectMs * Time.NsPerMs);
+            connectMs = rounds.HasOthers ? ClientConnectTimeoutSeveralMs : ClientConnectTimeoutMs;
+            core.Deadlines.Set(Alarm, nowNs + connectMs * Time.NsPerMs);
             core.Emit(new ConnectTo(Serial, Endpoint, address));
             return null;
         }
@@ -365,14 +355,24 @@ namespace Ticketing.Core
             }
             state = LinkState.BackingOff;
             core.Deadlines.Clear(Alarm);
-            return new RoundFailed(rounds.Result());
+            core.Names.HasRoundFailed = true;
+            if (!core.Names.AwaitsAnswer(nowNs))
+                return new RoundFailed(rounds.Result());
+            ScheduleReconnect(nowNs);
+            return null;
         }
 
         /// <summary>Closes the current connection from the client side.</summary>
         private LinkEvent? CloseWithError(Failure failure, long nowNs)
         {
-            core.Emit(new Disconnect(Serial));
+            EmitDisconnect();
             return OnConnectionLost(failure, nowNs);
+        }
+
+        private void EmitDisconnect()
+        {
+            if (Exists && state != LinkState.Resolving)
+                core.Emit(new Disconnect(Serial));
         }
 
         /// <summary>Cleans up after a connection closes. If the connection was fully established, reports it
@@ -386,6 +386,7 @@ namespace Ticketing.Core
             StopScouting();
             state = LinkState.BackingOff;
             rounds.Lost = rounds.Current;
+            core.Names.Lost();
             if (nowNs - readyNs >= ClientBackoffResetMs * Time.NsPerMs)
                 backoff.Reset();
             else if (HasReplied)
@@ -395,8 +396,15 @@ namespace Ticketing.Core
 
         private LinkEvent? AttemptFailed(Failure failure, long nowNs)
         {
+            var isRefused = failure.Kind == ErrorKind.Auth;
+            var isNewSecret = isRefused && servedSecret != null && !servedSecret.SequenceEqual(handshake.Secret);
+            if (isRefused && !isNewSecret && core.Names.IsKept(rounds.Current))
+            {
+                core.Names.IsTrusted = false; // The address may be a stranger's by now.
+                failure = new Failure(ErrorKind.Connection, failure.Text);
+            }
             rounds.Failed(failure);
-            if (failure.Kind != ErrorKind.Auth || servedSecret == null || servedSecret.SequenceEqual(handshake.Secret))
+            if (!isNewSecret)
                 return TryNext(nowNs);
             rounds.Repeat();
             TryNext(nowNs); // There is no event, because there is a place to try.

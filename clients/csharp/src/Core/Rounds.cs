@@ -84,8 +84,8 @@ namespace Ticketing.Core
 
         /// <summary>Whether there are several endpoints, or the current one has further addresses. If so, the
         /// client uses a shorter connect timeout.</summary>
-        internal bool HasOthers =>
-            endpoints.Count > 1 || queue.Any(place => place.Endpoint.Equals(Current.Endpoint) && !tried.Contains(place));
+        internal bool HasOthers => endpoints.Count > 1 ||
+            queue.Any(place => place.Address != null && place.Endpoint.Equals(Current.Endpoint) && !tried.Contains(place));
 
         /// <summary>The place whose connection was most recently lost.</summary>
         internal Place Lost { get; set; }
@@ -151,17 +151,21 @@ namespace Ticketing.Core
             return false;
         }
 
-        /// <summary>Makes the addresses of the current endpoint the next places to try.</summary>
-        internal void Resolved(IEnumerable<string> addresses)
+        /// <summary>Makes the addresses of an endpoint's host name the next places to try.</summary>
+        internal void Resolved(Endpoint endpoint, IEnumerable<string> addresses)
         {
             // The lost connection may have had another endpoint, if a node had named its address.
             var lostAddress = Lost.Address ?? Lost.Endpoint?.LiteralAddress;
             foreach (var address in addresses.OrderBy(address => address == lostAddress).Reverse())
-                queue.AddFirst(new Place(Current.Endpoint, address));
+                queue.AddFirst(new Place(endpoint, address));
         }
 
-        /// <summary>Records why the attempt at the current place failed.</summary>
-        internal void Failed(Failure failure) => failures.Add((Current, failure));
+        /// <summary>Records why the attempt at the current place failed, replacing an earlier failure there.</summary>
+        internal void Failed(Failure failure)
+        {
+            failures.RemoveAll(one => one.Place.Equals(Current));
+            failures.Add((Current, failure));
+        }
 
         /// <summary>Makes the attempt that has just failed once more.</summary>
         internal void Repeat()

@@ -1,5 +1,4 @@
 using System;
-using System.Collections.Generic;
 using System.Linq;
 using Ticketing.Wire;
 using static Ticketing.ConstantsGen;
@@ -35,10 +34,13 @@ namespace Ticketing.Core
         /// <summary>The serial number of the scout's connection, or 0 between connections.</summary>
         internal ulong Serial { get; private set; }
 
+        /// <summary>The host name whose look-up the scout waits for, if any.</summary>
+        internal string? Awaited { get; private set; }
+
         /// <summary>Closes the scout's connection, if it has one.</summary>
         internal void Stop()
         {
-            if (Serial != 0)
+            if (Serial != 0 && Awaited == null)
                 core.Emit(new Disconnect(Serial));
             Serial = 0;
             core.Deadlines.Clear(this);
@@ -48,6 +50,9 @@ namespace Ticketing.Core
         internal void TryNext(long nowNs)
         {
             Stop();
+            if (Awaited != null) // The scout tries the name's last answer, new or old.
+                rounds.Resolved(rounds.Current.Endpoint, core.Names.Answer(Awaited));
+            Awaited = null;
             if (!rounds.MoveNext())
             {
                 rounds.Begin();
@@ -58,18 +63,14 @@ namespace Ticketing.Core
             (handshake, reader) = (new Handshake(core), new ReplyReader());
             var endpoint = rounds.Current.Endpoint;
             var address = rounds.Current.Address ?? endpoint.LiteralAddress;
-            SetTimeout(address == null ? ClientResolveTimeoutMs : ClientConnectTimeoutSeveralMs, nowNs);
             if (address == null)
-                core.Emit(new Resolve(Serial, endpoint));
-            else
-                core.Emit(new ConnectTo(Serial, endpoint, address) { IsScout = true });
-        }
-
-        /// <summary>Tries the addresses of the host name.</summary>
-        internal void Resolved(IReadOnlyList<string> addresses, long nowNs)
-        {
-            rounds.Resolved(addresses);
-            TryNext(nowNs);
+            {
+                Awaited = endpoint.Host;
+                core.Deadlines.Set(this, core.Names.LookUp(Awaited, nowNs));
+                return;
+            }
+            SetTimeout(ClientConnectTimeoutSeveralMs, nowNs);
+            core.Emit(new ConnectTo(Serial, endpoint, address) { IsScout = true });
         }
 
         /// <summary>Returns the new leader, if the bytes prove that there is one.</summary>

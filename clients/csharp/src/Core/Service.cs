@@ -30,6 +30,9 @@ namespace Ticketing.Core
             expectsCluster = core.Settings.Endpoints.Distinct().Count() > 1;
         }
 
+        /// <summary>Whether this round relied on kept addresses, and so may have missed its own service.</summary>
+        internal bool HasGuessed { get; set; }
+
         /// <summary>Records a welcome, and returns whether the client may use or follow its node.</summary>
         internal bool Admits(Welcome welcome, long nowNs)
         {
@@ -58,8 +61,8 @@ namespace Ticketing.Core
         {
             var hasWaited = leaderlessNs <= nowNs - ClientMoveWaitMs * Time.NsPerMs;
             var couldMove = mayMove;
-            mayMove = met.Other && !met.OwnLeader && (hasWaited || !met.Own);
-            met = default;
+            mayMove = met.Other && !met.OwnLeader && (hasWaited || !met.Own) && !HasGuessed;
+            (met, HasGuessed) = (default, false);
             return mayMove && !couldMove;
         }
 
@@ -78,7 +81,7 @@ namespace Ticketing.Core
                           "each other's holders, so list only one, or the nodes of one cluster");
             }
             (fingerprint, mayMove, leaderlessNs, earlierToken) = (welcome.Fingerprint, false, Deadlines.Never, highestToken);
-            met = default;
+            (met, HasGuessed) = (default, false);
         }
 
         /// <summary>Checks a new token. A resent request may get the token of an earlier grant.</summary>

@@ -24,7 +24,7 @@ namespace Ticketing.Driver
         /// <summary>If the timer is later than this, the client could not run, as in a long GC pause.</summary>
         private const long StallNs = 100 * Time.NsPerMs;
 
-        private const int ShortagePauseMs = 100;
+        internal const int ShortagePauseMs = 100;
 
         private readonly object gate = new object();
         private readonly ClientCore core;
@@ -58,6 +58,9 @@ namespace Ticketing.Driver
         /// <summary>Answers the core's requests in place of a real server. Set only for test
         /// clients.</summary>
         internal Action<ClientCore, long>? FakeServer { get; set; }
+
+        /// <summary>Starts a thread. Tests replace it.</summary>
+        internal Action<string, Action> ThreadStarter { get; set; } = Threads.Start;
 
         // Calls into the core.
 
@@ -138,7 +141,7 @@ namespace Ticketing.Driver
 
         /// <summary>Starts a thread that the client depends on. If the thread dies, the client
         /// aborts.</summary>
-        internal void StartThread(string job, Action run) => Threads.Start(job, () =>
+        internal void StartThread(string job, Action run) => ThreadStarter(job, () =>
         {
             try
             {
@@ -182,7 +185,7 @@ namespace Ticketing.Driver
 
         /// <summary>A failed type initialiser doesn't count, whatever its cause, because the type stays
         /// unusable.</summary>
-        private static bool IsShortage(Exception? problem) => problem is OutOfMemoryException ||
+        internal static bool IsShortage(Exception? problem) => problem is OutOfMemoryException ||
             (problem != null && !(problem is TypeInitializationException) && IsShortage(problem.InnerException));
 
         private void ArmIfPossible()
@@ -211,9 +214,9 @@ namespace Ticketing.Driver
                 {
                     RunEffect(effect);
                 }
-                catch (OutOfMemoryException) when (effect is Settled || effect is TicketLost)
+                catch (OutOfMemoryException) when (effect is Settled || effect is TicketLost || effect is Resolve)
                 {
-                    Thread.Sleep(ShortagePauseMs); // Nothing else would ever tell the program.
+                    Thread.Sleep(ShortagePauseMs); // Nothing else would ever tell the program, or end the look-up.
                     at--;
                 }
                 catch (Exception problem) when ((effect is LogLine || effect is Notify) && IsShortage(problem))
@@ -237,8 +240,7 @@ namespace Ticketing.Driver
                     settled.Call.Settle(settled.Ticket, settled.Failure); // Runs no caller code inline.
                     break;
                 case Resolve name:
-                    Exit.Watch(this);
-                    StartThread("names", () => LookUp(name));
+                    new Lookup(this, name.Host).Start();
                     break;
                 case ConnectTo to:
                     Exit.Watch(this);
@@ -335,22 +337,6 @@ namespace Ticketing.Driver
         }
 
         // Connection handling.
-
-        private void LookUp(Resolve name)
-        {
-            string[] addresses;
-            try
-            {
-                addresses = Transport.Resolve(name.Endpoint.Host);
-            }
-            catch (Exception problem)
-            {
-                OnDisconnected(name.Serial,
-                    new Failure(ErrorKind.Connection, Transport.DescribeError(problem, name.Endpoint), problem));
-                return;
-            }
-            Do((core, nowNs) => core.Resolved(name.Serial, addresses, nowNs));
-        }
 
         /// <summary>Tells the core that a connection or an attempt to connect has failed.</summary>
         internal void OnDisconnected(ulong serial, Failure failure) => Do((core, nowNs) =>

@@ -1,6 +1,6 @@
 /** Endpoints and URL parsing. */
 
-import { isIPv6 } from "node:net";
+import { isIP, isIPv6 } from "node:net";
 import { InvalidArgumentError } from "../errors.js";
 import { DEFAULT_PORT } from "../wire/constants_gen.js";
 
@@ -24,6 +24,11 @@ export class Endpoint {
 
   static unix(path: string): Endpoint {
     return new Endpoint("", 0, path);
+  }
+
+  /** Whether the host has to be looked up. */
+  get hasName(): boolean {
+    return !this.path && isIP(this.host) === 0;
   }
 
   /**

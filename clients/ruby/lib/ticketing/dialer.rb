@@ -1,29 +1,21 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # Resolves names, reads the secret and TLS files, and opens connections for the driver. Each step
-  # runs on its own thread, because it can be slow.
+  # Reads the secret and TLS files, and opens connections for the driver. Each attempt runs on its own
+  # thread, because it can be slow.
   class Dialer
     # The time limit for connecting on the driver's thread, if Ruby can't start another one.
     WITHOUT_THREAD_NS = 500_000_000
     private_constant :WITHOUT_THREAD_NS
 
-    # The block is called from any thread with the attempt's serial number and its result: an Array
-    # of addresses, a Stream or an exception. `warn` is called from any thread with a line to log.
+    # The block is called from any thread with the attempt's serial number and its result: a Stream
+    # or an exception. `warn` is called from any thread with a line to log.
     def initialize(transport, secret_file, warn, &report)
       @transport = transport
       @files = { 'secret' => secret_file, 'TLS files' => transport.tls }.compact
       @unusable = {} # The kinds of file that the client has warned about, until they are usable again.
       @warn = warn
       @report = report
-      @addresses = {}
-    end
-
-    def resolve(serial, endpoint)
-      look_up = -> { @addresses[endpoint] = @transport.resolve(endpoint) }
-      @thread = Threads.start('resolve') { attempt(serial, &look_up) }
-      # A lookup has no time limit, so the driver's thread prefers the last answer.
-      attempt(serial) { @addresses[endpoint] || look_up.call } unless @thread
     end
 
     def connect(serial, endpoint, address)

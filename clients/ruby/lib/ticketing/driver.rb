@@ -13,10 +13,9 @@ module Ticketing
     WAKES_MAX = 1024
     # How often the driver checks at exit whether the program's threads have ended.
     EXITING_SLEEP_S = 0.005
-    NAME = 'ticketing'
     DEFERRED = { Object => :never }.freeze
     IMMEDIATE = { Object => :immediate }.freeze
-    private_constant :LONGEST_SLEEP_NS, :READS_MAX, :WAKES_MAX, :EXITING_SLEEP_S, :NAME, :IMMEDIATE
+    private_constant :LONGEST_SLEEP_NS, :READS_MAX, :WAKES_MAX, :EXITING_SLEEP_S
 
     # The PID of the process that this driver runs in.
     attr_reader :pid, :log
@@ -32,6 +31,7 @@ module Ticketing
       @dialer = Dialer.new(transport, secret_file, ->(text) { post { |core| core.log(:warn, text) } }) do |serial, result|
         post { |_, now_ns| on_dial_result(serial, result, now_ns) }
       end
+      @resolver = Resolver.new(transport) { |host, result| post { |_, now_ns| on_look_up_result(host, result, now_ns) } }
       @inbox = Thread::Queue.new
       @relay = Relay.new
       @shutdown_mutex = Mutex.new
@@ -169,7 +169,7 @@ module Ticketing
     end
 
     def run
-      Thread.current.name = NAME # An exit waits for every thread without this name.
+      Thread.current.name = 'ticketing'
       Threads.mark_io_thread
       run_loop
       reason = 'the client is closed'
@@ -189,9 +189,10 @@ module Ticketing
 
     # At exit, Ruby kills all threads at once and waits for them. The program's threads still rely
     # on their tickets while they unwind, so the client keeps serving them, and closes afterwards.
+    # It doesn't wait for any client's own threads, because a look-up may outlast its kill.
     def serve_during_exit
       @exiting = true
-      run_once until @closed || Thread.list.all? { |thread| thread.name == NAME || thread == Thread.main }
+      run_once until @closed || Thread.list.all? { |thread| Threads.io_thread?(thread) || thread == Thread.main }
       post { |core, now_ns| core.close(nil, now_ns) }
       run_once until @closed
     end
@@ -205,6 +206,7 @@ module Ticketing
         run_effects
         run_command(@inbox.pop) until @inbox.empty?
       ensure
+        @resolver.close
         @relay.finish
       end
       [@wake_reader, @wake_writer, @event_hook, @log].each(&:close)
@@ -264,6 +266,7 @@ module Ticketing
       when Effects::TicketLost then effect.listeners.each { |block, _| @loss_notices.add(block, effect.reason) }
       when Effects::LogLine then @log.post(effect.level, effect.text)
       when Effects::ConnectTo then connect(*effect)
+      when Effects::LookUp then @resolver.look_up(effect.host, urgent: @core.link.awaits?(effect.host))
       when Effects::Send then @streams[effect.serial].unsent = effect.data
       when Effects::Disconnect then close_connection(effect.serial)
       when Effects::CoreClosed then @closed = true
@@ -280,25 +283,23 @@ module Ticketing
     # Connection handling.
 
     def connect(serial, endpoint, address)
-      @dialling = serial
-      return @dialer.connect(serial, endpoint, address) if address || endpoint.path || Urls.ip_address?(endpoint.host)
+      return @core.link.resolving(serial, Clock.now_ns) if !address && endpoint.name?
 
-      @core.link.resolving(serial, Clock.now_ns)
-      @dialer.resolve(serial, endpoint)
+      @dialling = serial
+      @dialer.connect(serial, endpoint, address)
     end
 
-    # Handles the result of resolving a name or opening a connection.
-    def on_dial_result(serial, result, now_ns)
-      case result
-      when Array then @core.resolved(serial, result, now_ns)
-      when Exception then @core.disconnected(serial, failure(result), now_ns)
-      else
-        return result.close unless serial == @dialling # The attempt has just been abandoned.
+    def on_look_up_result(host, result, now_ns)
+      result.is_a?(Exception) ? @core.not_resolved(host, failure(result), now_ns) : @core.resolved(host, result, now_ns)
+    end
 
-        @streams[serial] = result
-        @readers << result.socket
-        @core.link.secret = @secret_file.secret if @secret_file
-      end
+    def on_dial_result(serial, result, now_ns)
+      return @core.disconnected(serial, failure(result), now_ns) if result.is_a?(Exception)
+      return result.close unless serial == @dialling # The attempt has just been abandoned.
+
+      @streams[serial] = result
+      @readers << result.socket
+      @core.link.secret = @secret_file.secret if @secret_file
     end
 
     # Closes a connection, or abandons the attempt to open it.

@@ -9,9 +9,9 @@ module Ticketing
 
     module_function
 
-    # Whether replies depend on the current thread. The program's finalizers can run on such a thread.
-    def io_thread?
-      Thread.current.thread_variable?(:ticketing_io_thread)
+    # Whether replies depend on a thread. The program's finalizers can run on such a thread.
+    def io_thread?(thread = Thread.current)
+      thread.thread_variable?(:ticketing_io_thread)
     end
 
     def mark_io_thread
@@ -19,9 +19,10 @@ module Ticketing
     end
 
     # Runs the block on a new thread that can be killed, whatever interrupts the caller has masked.
-    # Returns nil if the program is exiting or has too many threads.
-    def start(name, &block)
-      thread = Thread.new { Thread.handle_interrupt(Object => :immediate, &block) }
+    # With `interrupts: :never`, the block decides when. Returns nil if the program is exiting or has too
+    # many threads.
+    def start(name, interrupts: :immediate, &block)
+      thread = Thread.new { Thread.handle_interrupt(Object => interrupts, &block) }
       thread.name = "ticketing-#{name}"
       thread
     rescue ThreadError

@@ -41,7 +41,7 @@ module Ticketing
     def start(socket, host)
       name = @server_name.empty? ? host : @server_name
       tls = OpenSSL::SSL::SSLSocket.new(socket, @context || @own_context)
-      tls.hostname = name unless Urls.ip_address?(name) # SNI doesn't allow IP addresses.
+      tls.hostname = name unless name.match?(/\A[\d.]+\z|:/) # SNI doesn't allow IP addresses, in any notation.
       while (wait = tls.connect_nonblock(exception: false)).is_a?(Symbol)
         yield wait
       end

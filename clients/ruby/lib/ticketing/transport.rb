@@ -78,9 +78,9 @@ module Ticketing
       @tls = tls
     end
 
-    # Returns the IP addresses of an endpoint's host name.
-    def resolve(endpoint)
-      Addrinfo.getaddrinfo(endpoint.host, endpoint.port, nil, :STREAM).map(&:ip_address)
+    # Returns the IP addresses of a host name.
+    def resolve(host)
+      Addrinfo.getaddrinfo(host, nil, nil, :STREAM).map(&:ip_address)
     end
 
     # Connects to an endpoint, or to one of its host name's addresses. `Addrinfo#connect` is not

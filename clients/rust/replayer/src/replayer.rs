@@ -8,11 +8,9 @@ use crate::core::{Command, Core, Settings};
 use crate::errors::{Error, Kind};
 use crate::events::Event;
 use crate::words::{addresses, bytes, hex_of, host_of, name_of, number, options, outcome_of};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
-
-const HOST_NAME: &str = "locks.test";
 
 /// A core and its calls. A call's id also names its request and its ticket.
 pub(crate) struct Replayer {
@@ -21,6 +19,8 @@ pub(crate) struct Replayer {
     calls: BTreeMap<String, Call>,
     requests: BTreeMap<String, RequestKey>,
     tickets: BTreeMap<String, TicketKey>,
+    /// The serial numbers of the attempts that had an address.
+    dialled: BTreeSet<u64>,
     /// The parts of the answer so far.
     parts: Vec<String>,
 }
@@ -33,6 +33,7 @@ impl Replayer {
             calls: BTreeMap::new(),
             requests: BTreeMap::new(),
             tickets: BTreeMap::new(),
+            dialled: BTreeSet::new(),
             parts: Vec::new(),
         }
     }
@@ -81,7 +82,10 @@ impl Replayer {
             ["cut", serial] => {
                 core.disconnected(number(serial), Error::new(Kind::Connection, "cut"), now_ns);
             }
-            ["resolved", serial, list] => core.resolved(number(serial), addresses(list), now_ns),
+            ["resolved", host, list] => core.resolved(host, &addresses(list), now_ns),
+            ["not_resolved", host] => {
+                core.not_resolved(host, Error::new(Kind::Connection, "no such name"), now_ns);
+            }
             ["stall", ns] => core.stalled(number(ns)),
             ["cancel", id] => core.abandon(self.requests[id], self.calls[id].take(), now_ns),
             ["hand_over", id, ticket] => match core.hand_over(self.tickets[ticket], now_ns) {
@@ -129,9 +133,11 @@ impl Replayer {
 
     fn drain(&mut self) {
         self.core.reap();
-        for effect in take(&mut self.core.effects) {
-            let text = self.carry_out(effect);
-            self.parts.extend(text);
+        while !self.core.effects.is_empty() {
+            for effect in take(&mut self.core.effects) {
+                let text = self.carry_out(effect);
+                self.parts.extend(text);
+            }
         }
     }
 
@@ -139,20 +145,26 @@ impl Replayer {
     fn carry_out(&mut self, effect: Effect) -> Option<String> {
         Some(match effect {
             Effect::Settled(call, outcome) => self.settle(&call, outcome),
-            Effect::Connect { serial, attempt } => {
-                let host = host_of(attempt);
-                if host == HOST_NAME {
-                    self.core.resolving(serial, self.now_ns);
-                }
-                format!("dial {serial} {host}")
+            Effect::Connect { serial, attempt } if attempt.name_to_resolve().is_some() => {
+                self.core.resolving(serial, self.now_ns);
+                return None;
             }
+            Effect::Connect { serial, attempt } => {
+                self.dialled.insert(serial);
+                format!("dial {serial} {}", host_of(attempt))
+            }
+            Effect::LookUp { host } => format!("look_up {host}"),
             Effect::Send { serial, data } => format!("send {serial} {}", hex_of(&data)),
-            Effect::Disconnect { serial } => format!("drop {serial}"),
+            Effect::Disconnect { serial } if self.dialled.contains(&serial) => {
+                format!("drop {serial}")
+            }
             Effect::Notify(Event::Lost { token, reason, .. }) => {
                 format!("event lost {token} {reason}")
             }
             Effect::Notify(event) => format!("event {}", event.kind()),
-            Effect::Lost(..) | Effect::Log(..) | Effect::Closed => return None,
+            Effect::Disconnect { .. } | Effect::Lost(..) | Effect::Log(..) | Effect::Closed => {
+                return None
+            }
         })
     }
 

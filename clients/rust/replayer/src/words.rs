@@ -28,7 +28,7 @@ pub(crate) fn bytes(hex: &str) -> Vec<u8> {
 
 pub(crate) fn addresses(list: &str) -> Vec<SocketAddr> {
     list.split(',')
-        .map(|ip| SocketAddr::new(ip.parse().expect("an IP address"), PORT))
+        .map(|ip| SocketAddr::new(ip.parse().expect("an IP address"), 0))
         .collect()
 }
 

@@ -15,6 +15,7 @@ pub(crate) enum Owner {
     Ticket(TicketKey),
     Link,
     Scout,
+    Names,
     Close,
 }
 

@@ -121,10 +121,11 @@ pub(crate) enum Effect {
     /// A call has completed.
     Settled(Call, Outcome),
     /// Open a connection, and report to `receive` and `disconnected` with this serial number. If the
-    /// host is a name and the attempt has no address, call `resolving` instead, look the name up,
-    /// and call `resolved` or `disconnected`. Up to two connections are open at once: the client's
-    /// own, and a scout's.
+    /// host is a name and the attempt has no address, only call `resolving`. Up to two connections
+    /// are open at once: the client's own, and a scout's.
     Connect { serial: u64, attempt: Attempt },
+    /// Look up a host name, and call `resolved` or `not_resolved` once, however late.
+    LookUp { host: String },
     /// Write a scout's hello. All other bytes come from `append_output`.
     Send { serial: u64, data: Vec<u8> },
     /// Drop the connection or connection attempt with this serial number, discarding any unsent

@@ -212,6 +212,7 @@ impl LinkContext<'_> {
         };
         link.rounds.welcomed = true;
         if !link.service.admits(&link.welcome, now_ns) {
+            link.names.is_trusted = false; // Only fresh addresses may move the client.
             return self
                 .drop_connection("it belongs to another service than this client's", now_ns);
         }
@@ -232,6 +233,7 @@ impl LinkContext<'_> {
         }
         link.service
             .served(&link.address(), &link.welcome, self.effects);
+        link.names.served(role, self.deadlines, now_ns);
         link.silence = Silence::new(keepalive_s, role == ROLE_LEADER, now_ns);
         link.silence.returned_ns = link.served_secret.is_some().then_some(now_ns);
         link.served_secret = Some(link.handshake.secret.clone());

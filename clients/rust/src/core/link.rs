@@ -4,6 +4,7 @@
 use super::deadlines::{Alarm, Deadlines, Owner};
 use super::effects::Effect;
 use super::handshake::{Handshake, Welcomed};
+use super::names::Names;
 use super::outbox::OutItem;
 use super::requests::NS_PER_MS;
 use super::rounds::{Backoff, Rounds};
@@ -16,7 +17,7 @@ use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
     CLIENT_AUTH_RETRY_MS, CLIENT_BACKOFF_RESET_MS, CLIENT_CONNECT_TIMEOUT_MS,
     CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_EXTRA_ROUND_DELAY_MS, CLIENT_HANDSHAKE_TIMEOUT_MS,
-    CLIENT_NO_LEADER_WAIT_MS, CLIENT_RESOLVE_TIMEOUT_MS,
+    CLIENT_NO_LEADER_WAIT_MS,
 };
 use crate::wire::replies::Reply;
 use crate::wire::requests as frames;
@@ -34,7 +35,7 @@ pub(super) enum LinkState {
     BackingOff,
     /// Waiting briefly before an extra round, which a follower's answer has earned.
     Pausing,
-    /// The driver is looking up a host name.
+    /// Waiting for the look-up of a host name.
     Resolving,
     /// The driver is opening a connection, or the greeting has not been fully received.
     Connecting,
@@ -71,6 +72,7 @@ pub(crate) struct Link {
     pub(super) alarm: Alarm,
     pub(super) outgoing: Vec<OutItem>,
     pub(super) rounds: Rounds,
+    pub(super) names: Names,
     pub(super) backoff: Backoff,
     pub(super) state: LinkState,
     pub(super) serial: u64,
@@ -104,6 +106,7 @@ impl Link {
             alarm: Alarm::default(),
             outgoing: Vec::new(),
             service: Service::new(endpoints.len()),
+            names: Names::new(&endpoints),
             rounds: Rounds::new(endpoints),
             backoff: Backoff::new(seed),
             state: LinkState::Idle,
@@ -148,6 +151,30 @@ impl Link {
 
     fn is_current(&self, serial: u64) -> bool {
         serial == self.serial && self.exists()
+    }
+
+    /// Returns the host name whose look-up the link's own attempt waits for.
+    fn awaited(&self) -> Option<&str> {
+        let host = self.rounds.endpoint()?.name();
+        host.filter(|_| self.state == LinkState::Resolving)
+    }
+
+    fn is_at_kept_address(&self) -> bool {
+        let attempt = self.rounds.current();
+        attempt.is_some_and(|attempt| self.names.is_kept(attempt))
+    }
+
+    /// Makes the last answer for the attempt's host name the next addresses to try.
+    fn queue_answer(&mut self) {
+        if let Some((host, endpoint)) = self.awaited().zip(self.rounds.endpoint().cloned()) {
+            let addresses = self.names.answer(host);
+            self.rounds.resolved(&endpoint, addresses);
+        }
+    }
+
+    fn queue_kept_addresses(&mut self) {
+        self.service.has_guessed = true;
+        self.queue_answer();
     }
 
     pub(super) fn address(&self) -> String {
@@ -255,35 +282,58 @@ impl LinkContext<'_> {
         self.link.state = LinkState::Ended;
         self.link.outgoing.clear();
         self.deadlines.clear(&mut self.link.alarm);
+        self.deadlines.clear(&mut self.link.names.alarm);
     }
 
     // Events reported by the driver.
 
+    /// Waits for the look-up of the attempt's host name, which has its own time limit.
     pub(super) fn resolving(&mut self, serial: u64, now_ns: i64) {
-        if self.link.is_scout(serial) {
+        let link = &mut *self.link;
+        if link.is_scout(serial) {
             self.scout_resolving(now_ns);
-        } else if serial == self.link.serial && self.link.state == LinkState::Connecting {
-            self.link.state = LinkState::Resolving;
-            self.set_link_deadline(now_ns + i64::from(CLIENT_RESOLVE_TIMEOUT_MS) * NS_PER_MS);
+        } else if serial == link.serial && link.state == LinkState::Connecting {
+            if let Some(host) = link.rounds.endpoint().and_then(Endpoint::name) {
+                link.state = LinkState::Resolving;
+                let due_ns = link.names.look_up(host, self.effects, now_ns);
+                self.set_link_deadline(due_ns);
+            }
         }
     }
 
+    /// Tries the addresses of the host name, one after the other.
     #[must_use]
     pub(super) fn resolved(
         &mut self,
-        serial: u64,
-        addresses: Vec<SocketAddr>,
+        host: &str,
+        addresses: &[SocketAddr],
         now_ns: i64,
     ) -> Option<LinkEvent<'static>> {
-        if self.link.is_scout(serial) {
-            self.scout_resolved(addresses, now_ns);
-            return None;
+        let skipped = self.end_look_up(host, addresses, now_ns);
+        if self.link.awaited() != Some(host) {
+            return self.use_late_answer(&skipped?, addresses, now_ns);
         }
-        if serial != self.link.serial || self.link.state != LinkState::Resolving {
-            return None;
-        }
-        self.link.rounds.resolved(addresses);
+        self.link.queue_answer();
         self.try_next(now_ns)
+    }
+
+    /// Handles a failed look-up. The name may be gone with its node, whose old address would be
+    /// silent. So the other nodes get a round before the client tries that address.
+    #[must_use]
+    pub(super) fn not_resolved(
+        &mut self,
+        host: &str,
+        error: Error,
+        now_ns: i64,
+    ) -> Option<LinkEvent<'static>> {
+        self.end_look_up(host, &[], now_ns);
+        if self.link.awaited() != Some(host) {
+            return None;
+        }
+        if self.link.names.is_trusted && self.link.names.has_round_failed {
+            self.link.queue_kept_addresses();
+        }
+        self.on_connection_lost(error, now_ns)
     }
 
     /// Called when the transport has failed or closed.
@@ -371,7 +421,7 @@ impl LinkContext<'_> {
                 self.start_link(now_ns);
                 return None;
             }
-            LinkState::Resolving => format!("the name was not resolved within {CLIENT_RESOLVE_TIMEOUT_MS} ms"),
+            LinkState::Resolving => return self.stop_resolving(now_ns),
             LinkState::Connecting => format!(
                 "no greeting within {} ms (check the port, and whether it speaks TLS: use ticketings:// \
                  if it does; a service mesh must treat the port as plain TCP)",
@@ -391,6 +441,55 @@ impl LinkContext<'_> {
     }
 
     // Connection attempts.
+
+    fn end_look_up(
+        &mut self,
+        host: &str,
+        addresses: &[SocketAddr],
+        now_ns: i64,
+    ) -> Option<Endpoint> {
+        let skipped = self.link.names.ended(host, addresses, now_ns);
+        if self.link.scout.awaited.as_deref() == Some(host) {
+            self.scout_next(now_ns);
+        }
+        skipped
+    }
+
+    /// Ends an attempt whose look-up is taking too long.
+    #[must_use]
+    fn stop_resolving(&mut self, now_ns: i64) -> Option<LinkEvent<'static>> {
+        let link = &mut *self.link;
+        if link.names.is_trusted {
+            link.names.skip(link.rounds.endpoint()?);
+            link.queue_kept_addresses();
+        } else {
+            link.rounds.timed_out();
+        }
+        let limit_ms = link.names.limit_ms();
+        let why = format!("the name was not resolved within {limit_ms} ms");
+        self.drop_connection(&why, now_ns)
+    }
+
+    /// Tries a name's new addresses next, although the attempt that asked for them is over.
+    #[must_use]
+    fn use_late_answer(
+        &mut self,
+        endpoint: &Endpoint,
+        addresses: &[SocketAddr],
+        now_ns: i64,
+    ) -> Option<LinkEvent<'static>> {
+        let link = &mut *self.link;
+        if matches!(link.state, LinkState::BackingOff | LinkState::Pausing) {
+            link.rounds.begin();
+            link.rounds.resolved(endpoint, addresses);
+            return self.try_next(now_ns);
+        }
+        link.rounds.resolved(endpoint, addresses);
+        if link.state == LinkState::Connecting && link.is_at_kept_address() {
+            return self.drop_connection("a look-up has found newer addresses", now_ns);
+        }
+        None
+    }
 
     fn schedule_round(&mut self, now_ns: i64) {
         let delay_ns = self.link.backoff.next_ns();
@@ -418,6 +517,11 @@ impl LinkContext<'_> {
             }
             self.link.state = LinkState::Idle;
             self.deadlines.clear(&mut self.link.alarm);
+            self.link.names.has_round_failed = true;
+            if self.link.names.awaits_answer(now_ns) {
+                self.schedule_round(now_ns);
+                return None;
+            }
             return Some(self.end_round(now_ns));
         };
         let link = &mut self.link;
@@ -463,7 +567,7 @@ impl LinkContext<'_> {
     /// Cleans up after a connection closes. If the connection was ready for requests, reports it as
     /// lost. Otherwise, records the failure and tries the next endpoint.
     #[must_use]
-    fn on_connection_lost(&mut self, error: Error, now_ns: i64) -> Option<LinkEvent<'static>> {
+    fn on_connection_lost(&mut self, mut error: Error, now_ns: i64) -> Option<LinkEvent<'static>> {
         self.deadlines.clear(&mut self.link.alarm);
         if self.link.state != LinkState::Ready {
             let link = &mut *self.link;
@@ -472,6 +576,10 @@ impl LinkContext<'_> {
                 .as_ref()
                 .is_some_and(|served| *served != link.handshake.secret);
             let falls_back = is_new_secret && error.kind() == Kind::Auth;
+            if !falls_back && error.kind() == Kind::Auth && link.is_at_kept_address() {
+                link.names.is_trusted = false; // The address may be a stranger's by now.
+                error = Error::new(Kind::Connection, error.text());
+            }
             link.rounds.failed(error);
             if falls_back {
                 link.rounds.repeat();
@@ -485,6 +593,7 @@ impl LinkContext<'_> {
         link.state = LinkState::BackingOff;
         link.outgoing.clear();
         link.rounds.lost();
+        link.names.lost();
         if now_ns - link.ready_ns >= i64::from(CLIENT_BACKOFF_RESET_MS) * NS_PER_MS {
             link.backoff.reset();
         } else if link.has_replied {

@@ -7,8 +7,10 @@
 //! - Call the core under one lock, with the time from a monotonic clock.
 //! - After each call, run `reap`, perform the `effects` in order, write the bytes from
 //!   `append_output`, and arrange to call `on_time` at `deadlines.next_ns()`.
-//! - Report each connection through `resolving`, `resolved`, `receive` and `disconnected`, with its
-//!   serial number. The core ignores connections that it has dropped.
+//! - Report each connection through `resolving`, `receive` and `disconnected`, with its serial
+//!   number. The core ignores connections that it has dropped.
+//! - Answer each `LookUp` effect exactly once, even after its attempt has ended. Until then, the
+//!   core asks for no other look-up of that name.
 //! - If the timer is late, call `stalled` first, and let the socket be read before `on_time`.
 //! - Call `abandon` when a call's future is dropped, `drop_ticket` when a `Ticket` is dropped, and
 //!   `unref_ticket` when the last handle to a ticket is gone.
@@ -64,6 +66,7 @@ mod extending;
 mod handshake;
 pub(crate) mod labels;
 mod link;
+mod names;
 mod opening;
 mod outbox;
 mod releasing;
@@ -273,14 +276,23 @@ impl Core {
         self.link.version = PROTOCOL_VERSION;
     }
 
-    /// Called when the driver starts to look up a host name, which has its own time limit.
+    /// Records that the host of a `Connect` effect is a name.
     pub(crate) fn resolving(&mut self, serial: u64, now_ns: i64) {
         self.link().resolving(serial, now_ns);
     }
 
     /// Handles the addresses that the driver found for a host name.
-    pub(crate) fn resolved(&mut self, serial: u64, addresses: Vec<SocketAddr>, now_ns: i64) {
-        let event = self.link().resolved(serial, addresses, now_ns);
+    ///
+    /// There must be at least one, and their port must be 0.
+    pub(crate) fn resolved(&mut self, host: &str, addresses: &[SocketAddr], now_ns: i64) {
+        debug_assert!(!addresses.is_empty() && addresses.iter().all(|found| found.port() == 0));
+        let event = self.link().resolved(host, addresses, now_ns);
+        self.handle_link_event(event, now_ns);
+    }
+
+    /// Handles a failed look-up.
+    pub(crate) fn not_resolved(&mut self, host: &str, error: Error, now_ns: i64) {
+        let event = self.link().not_resolved(host, error, now_ns);
         self.handle_link_event(event, now_ns);
     }
 
@@ -350,6 +362,10 @@ impl Core {
                     self.handle_link_event(event, now_ns);
                 }
                 Owner::Scout => self.link().scout_next(now_ns),
+                Owner::Names => {
+                    let names = &mut self.link.names;
+                    names.refresh(&mut self.deadlines, &mut self.effects, now_ns);
+                }
                 Owner::Close => self.tick_close(now_ns),
             }
         }

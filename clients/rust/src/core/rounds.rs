@@ -65,6 +65,11 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
+    /// Returns the host name, if the attempt has no address yet.
+    pub(crate) fn name_to_resolve(&self) -> Option<&str> {
+        self.endpoint.name().filter(|_| self.address.is_none())
+    }
+
     /// Returns the resolved address, or the endpoint's own if its host is an IP address.
     fn known_address(&self) -> Option<SocketAddr> {
         self.address
@@ -125,6 +130,10 @@ impl Rounds {
         };
         rounds.begin();
         rounds
+    }
+
+    pub(crate) fn current(&self) -> Option<&Attempt> {
+        self.current.as_ref()
     }
 
     pub(crate) fn endpoint(&self) -> Option<&Endpoint> {
@@ -212,11 +221,15 @@ impl Rounds {
         None
     }
 
-    /// Makes the addresses of the current endpoint the next ones to try.
-    pub(crate) fn resolved(&mut self, mut addresses: Vec<SocketAddr>) {
-        let Some(endpoint) = self.endpoint().cloned() else {
+    /// Makes the addresses of an endpoint's host name the next ones to try, at the endpoint's port.
+    pub(crate) fn resolved(&mut self, endpoint: &Endpoint, addresses: &[SocketAddr]) {
+        let Endpoint::Tcp { port, .. } = endpoint else {
             return;
         };
+        let mut addresses = addresses.to_vec();
+        for address in &mut addresses {
+            address.set_port(*port);
+        }
         let lost = self.lost.as_ref().and_then(Attempt::known_address);
         addresses.sort_by_key(|address| Some(*address) == lost);
         for address in addresses.into_iter().rev() {
@@ -227,10 +240,12 @@ impl Rounds {
         }
     }
 
-    /// Records why the current attempt failed.
+    /// Records why the current attempt failed. If it was repeated, only its last failure counts.
     pub(crate) fn failed(&mut self, error: Error) {
-        self.failures
-            .extend(self.current.clone().map(|attempt| (attempt, error)));
+        if let Some(attempt) = self.current.clone() {
+            self.failures.retain(|(earlier, _)| *earlier != attempt);
+            self.failures.push((attempt, error));
+        }
     }
 
     pub(crate) fn has_failures(&self) -> bool {

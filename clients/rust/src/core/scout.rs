@@ -3,18 +3,17 @@
 use super::deadlines::{Alarm, Owner};
 use super::effects::Effect;
 use super::handshake::{Handshake, Welcomed};
-use super::link::{LinkContext, LinkEvent};
+use super::link::{Link, LinkContext, LinkEvent};
 use super::requests::NS_PER_MS;
 use super::rounds::Rounds;
 use super::urls::Endpoint;
 use super::ProtocolError;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
-    CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_HANDSHAKE_TIMEOUT_MS, CLIENT_RESOLVE_TIMEOUT_MS,
-    MODE_CLUSTER, REPLY_WELCOME, ROLE_FOLLOWER, ROLE_LEADER,
+    CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_HANDSHAKE_TIMEOUT_MS, MODE_CLUSTER, REPLY_WELCOME,
+    ROLE_FOLLOWER, ROLE_LEADER,
 };
 use crate::wire::replies::{frame_size, Reply};
-use std::net::SocketAddr;
 
 /// Makes one short connection after another, until it finds a new leader or is stopped.
 #[derive(Default)]
@@ -22,6 +21,8 @@ pub(super) struct Scout {
     /// The serial number of the scout's connection, if it has one.
     pub(super) serial: Option<u64>,
     pub(super) alarm: Alarm,
+    /// The host name whose look-up the scout waits for.
+    pub(super) awaited: Option<String>,
     rounds: Rounds,
     handshake: Handshake,
     /// The bytes received after the greeting.
@@ -36,6 +37,7 @@ impl LinkContext<'_> {
 
     pub(super) fn stop_scouting(&mut self) {
         self.close_scout();
+        self.link.scout.awaited = None;
         self.link.silence.is_scouting = false;
     }
 
@@ -53,6 +55,10 @@ impl LinkContext<'_> {
     /// Goes on to the next node. This is also what the scout's timer does.
     pub(super) fn scout_next(&mut self, now_ns: i64) {
         self.close_scout();
+        let Link { scout, names, .. } = &mut *self.link;
+        if let Some((host, endpoint)) = scout.awaited.take().zip(scout.rounds.endpoint().cloned()) {
+            scout.rounds.resolved(&endpoint, names.answer(&host));
+        }
         let Some(attempt) = self.link.scout.rounds.next() else {
             self.link.scout.rounds.begin();
             return self.set_scout_deadline(now_ns + self.link.silence.short_wait_ns());
@@ -66,13 +72,14 @@ impl LinkContext<'_> {
         self.effects.push(Effect::Connect { serial, attempt });
     }
 
+    /// Waits for the look-up of a host name, and then tries its last answer, new or old.
     pub(super) fn scout_resolving(&mut self, now_ns: i64) {
-        self.set_scout_timeout(CLIENT_RESOLVE_TIMEOUT_MS, now_ns);
-    }
-
-    pub(super) fn scout_resolved(&mut self, addresses: Vec<SocketAddr>, now_ns: i64) {
-        self.link.scout.rounds.resolved(addresses);
-        self.scout_next(now_ns);
+        let Link { scout, names, .. } = &mut *self.link;
+        if let Some(host) = scout.rounds.endpoint().and_then(Endpoint::name) {
+            let due_ns = names.look_up(host, self.effects, now_ns);
+            scout.awaited = Some(host.into());
+            self.set_scout_deadline(due_ns);
+        }
     }
 
     /// Handles the scout's bytes, and drops the client's connection if they prove that another node

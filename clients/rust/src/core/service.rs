@@ -20,6 +20,8 @@ pub(super) struct Service {
     /// The highest token of all earlier connections.
     earlier_token: u64,
     met: Met,
+    /// Whether the round relied on kept addresses, and so may have missed its own service.
+    pub(super) has_guessed: bool,
 }
 
 /// Who has sent a welcome in this round.
@@ -72,7 +74,9 @@ impl Service {
             .leaderless_ns
             .is_some_and(|since_ns| now_ns - since_ns >= wait_ns);
         let (met, could_move) = (std::mem::take(&mut self.met), self.may_move);
-        self.may_move = met.other && !met.own_leader && (has_waited || !met.own);
+        let has_guessed = std::mem::take(&mut self.has_guessed);
+        let is_gone = !met.own_leader && (has_waited || !met.own);
+        self.may_move = met.other && is_gone && !has_guessed;
         self.may_move && !could_move
     }
 
@@ -100,6 +104,7 @@ impl Service {
         self.leaderless_ns = None;
         self.earlier_token = self.highest_token;
         self.met = Met::default();
+        self.has_guessed = false;
     }
 
     /// Checks a new token. A resent request may get the token of an earlier grant.

@@ -3,7 +3,7 @@
 use crate::errors::Error;
 use crate::wire::constants_gen::DEFAULT_PORT;
 use std::fmt;
-use std::net::Ipv6Addr;
+use std::net::{IpAddr, Ipv6Addr};
 
 const URL_FORMS: &str =
     "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS) or ticketing+unix:///path";
@@ -13,6 +13,16 @@ const URL_FORMS: &str =
 pub(crate) enum Endpoint {
     Tcp { host: String, port: u16 },
     Unix { path: String },
+}
+
+impl Endpoint {
+    /// Returns the host, if it has to be looked up.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::Tcp { host, .. } if host.parse::<IpAddr>().is_err() => Some(host),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Endpoint {

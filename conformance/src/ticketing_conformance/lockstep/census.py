@@ -25,7 +25,7 @@ _OUTCOMES = {
 }
 _EVENTS = "granted timed_out released extended connected disconnected"
 _LOSSES = "lease_over operator other_client not_held expired taken_over closed"
-_LINES = "cancel look connected receive cut resolved"
+_LINES = "cancel look connected receive cut resolved not_resolved"
 
 
 def wanted_kinds() -> set[str]:

@@ -42,7 +42,7 @@ def _visible_effects(line: str, answer: str) -> list[Effect]:
     dropped = {effect[1] for effect in effects if effect[0] == "drop"}
     unseen = {effect[1] for effect in effects if effect[0] == "dial"} & dropped
     match line.split():
-        case [_, "cut" | "resolved", serial, *_]:
+        case [_, "cut", serial]:
             unseen.add(serial)
     return [it for it in effects if it[0] not in ("dial", "drop") or it[1] not in unseen]
 

@@ -6,9 +6,7 @@ import enum
 from dataclasses import dataclass
 
 ADDRESSES = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
-"""The nodes. The addresses are reserved for documentation, and no socket is ever opened."""
-HOST_NAME = "locks.test"
-"""The name that resolves to all the addresses."""
+"""The nodes, by their first addresses. These are for documentation, and no socket is opened."""
 PORT = 5225
 
 
@@ -25,10 +23,11 @@ class Phase(enum.Enum):
 
 @dataclass(eq=False)
 class Connection:
-    """A connection, or the lookup of `HOST_NAME`, with the bytes that are on their way."""
+    """A connection, with the bytes that are on their way."""
 
     serial: str
-    host: str
+    node: str
+    """One of `ADDRESSES`, even if that node has moved, or what took over the dialled address."""
     phase: Phase = Phase.DIALLED
     to_server: bytes = b""
     to_client: bytes = b""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ticketing_conformance.lockstep.connection import ADDRESSES, HOST_NAME, Connection
+from ticketing_conformance.lockstep.connection import Connection
 from ticketing_conformance.lockstep.lines import (
     NS_PER_MS,
     START_NS,
@@ -30,6 +30,7 @@ class Driver:
         self._core = core
         self._service = service
         self._connections = service.connections
+        self._name_server = service.name_server
         self._deadline_ns: int | None = None
         self.now_ns = START_NS
         self.step = 0
@@ -49,7 +50,9 @@ class Driver:
         for effect in effects:
             match effect:
                 case ["dial", serial, host]:
-                    self._connections[serial] = Connection(serial, host)
+                    self._connections[serial] = Connection(serial, self._service.node_at(host))
+                case ["look_up", host]:
+                    self._name_server.ask(host, self.now_ns)
                 case ["drop", serial]:
                     self._service.forget(serial)
                 case ["send", serial, data] if serial in self._connections:
@@ -68,7 +71,8 @@ class Driver:
             if connections and not any(connection.blocks_writes for connection in connections):
                 self.tell("write")
             self._service.serve(self.now_ns)
-            if not any(self._read(it, self.piece_bytes) for it in list(connections)):
+            has_read = any(self._read(it, self.piece_bytes) for it in list(connections))
+            if not has_read and not self._end_look_up():
                 return
             self.pause()
 
@@ -77,7 +81,8 @@ class Driver:
         end_ns = self.now_ns + ms * NS_PER_MS
         self.exchange()
         while self.now_ns < end_ns:
-            next_ns = min(end_ns, self._deadline_ns or end_ns, *self._service.locks.deadlines_ns())
+            others_ns = (*self._service.locks.deadlines_ns(), *self._name_server.deadlines_ns())
+            next_ns = min(end_ns, self._deadline_ns or end_ns, *others_ns)
             self._advance_to(max(next_ns, self.now_ns + 1))
             self.exchange()
 
@@ -92,6 +97,8 @@ class Driver:
         for connection in list(self._connections.values()):
             while self._read(connection):
                 pass
+        while self._end_look_up():
+            pass
         self.tell("tick")
 
     def _advance_to(self, end_ns: int) -> None:
@@ -111,6 +118,12 @@ class Driver:
         self.now_ns = now_ns
         self.tell("tick")
 
+    def _end_look_up(self) -> bool:
+        """Report the end of one look-up. Return whether there was one."""
+        if words := self._name_server.end_one(self.now_ns):
+            self.tell(*words)
+        return bool(words)
+
     def _read(self, connection: Connection, piece_bytes: int = 0) -> bool:
         """Report the next thing that has happened on a connection. Return whether there was one."""
         serial, waiting = connection.serial, connection.to_client
@@ -126,9 +139,6 @@ class Driver:
         elif connection.is_closed:
             self._service.forget(serial)
             self.tell("cut", serial)
-        elif connection.host == HOST_NAME:
-            self._service.forget(serial)
-            self.tell("resolved", serial, ",".join(ADDRESSES))
         else:
             return False
         return True

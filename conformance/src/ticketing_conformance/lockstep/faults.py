@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ticketing_conformance.lockstep.connection import ADDRESSES, Phase
 from ticketing_conformance.lockstep.frames import error
+from ticketing_conformance.lockstep.name_server import NODE_NAMES, SHARED_NAME
 from ticketing_conformance.lockstep.service import Service
 
 
@@ -44,6 +45,7 @@ class Faults:
         service.node_states = dict.fromkeys(ADDRESSES, "up")
         service.hello_refusal = service.request_refusal = ""
         service.leader = service.leader or ADDRESSES[0]
+        service.name_server.heal()
         for connection in self._connections:
             connection.holds_replies = connection.holds_requests = connection.blocks_writes = False
             if connection.phase is Phase.DEPOSED and not connection.is_closed:
@@ -54,14 +56,35 @@ class Faults:
         address = ADDRESSES[number - 1]
         self._service.node_states[address] = state
         for connection in self._connections:
-            if connection.host == address and state == "down":
+            if connection.node == address and state == "down":
                 connection.cut()
-            elif connection.host == address and state == "silent":
+            elif connection.node == address and state == "silent":
                 connection.holds_replies = connection.holds_requests = True
 
     def outage(self, state: str) -> None:
         for number in range(1, len(ADDRESSES) + 1):
             self.node(number, state)
+
+    def name_server(self, state: str, ms: int, number: int | str) -> None:
+        self.has_delayed = True
+        hosts = [NODE_NAMES[number - 1]] if isinstance(number, int) else [SHARED_NAME, *NODE_NAMES]
+        for host in hosts:
+            self._service.name_server.disturb(host, state, ms)
+
+    def move(self, number: int | str, old: str) -> None:
+        """`old` says what is at the old address afterwards."""
+        service = self._service
+        if not service.has_node_names and old != "silent":
+            old = "down"  # A client may believe whatever it finds at an announced address.
+        self.has_delayed = self.has_cut = True
+        self.has_refused |= old == "refusing"
+        addresses = service.name_server.addresses
+        for node in [ADDRESSES[number - 1]] if isinstance(number, int) else ADDRESSES:
+            service.vacated[addresses[node]] = old
+            addresses[node] = f"192.0.2.{len(ADDRESSES) + len(service.vacated)}"
+            for connection in self._connections:
+                if connection.node == node:
+                    connection.cut()
 
     def elect(self, leader: int | str, notice: str) -> None:
         """`notice` says how the client finds out that its node no longer leads."""

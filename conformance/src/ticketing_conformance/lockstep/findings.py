@@ -20,6 +20,10 @@ def has_stalls(steps: Sequence[Step]) -> bool:
     return any(step.verb == "stall" for step in steps)
 
 
+def _has_moves(steps: Sequence[Step]) -> bool:
+    return any(step.verb == "move" for step in steps)
+
+
 def examine(core: Core, reference: Core, steps: Sequence[Step]) -> Run:
     """Compare a core with the reference if the trace allows that, and check its invariants."""
     if core is not reference and not has_stalls(steps):
@@ -43,7 +47,7 @@ def shrink(failure: Run, rerun: Callable[[Sequence[Step]], Run]) -> Run:
             failure = attempt([*failure.steps[:start], *failure.steps[start + size :]])
     for index, step in enumerate(failure.steps):
         for name, default in defaults_of(step.verb).items():
-            if step.arguments[name] == default:
+            if step.arguments[name] == default or (name == "url" and _has_moves(failure.steps)):
                 continue
             steps = list(failure.steps)
             steps[index] = replace(step, arguments={**steps[index].arguments, name: default})

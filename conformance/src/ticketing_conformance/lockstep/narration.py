@@ -47,6 +47,8 @@ def _effect(effect: Effect) -> list[str]:
     match effect:
         case ["dial", serial, host]:
             return [f"dials {host} as connection {serial}"]
+        case ["look_up", host]:
+            return [f"looks up {host}"]
         case ["send", serial, data]:
             return [f"sends {frame} on connection {serial}" for frame in _frames(data, "client")]
         case ["drop", serial]:
@@ -72,8 +74,10 @@ def _causes(words: list[str]) -> list[str]:
             return [f"receives {frame} on connection {serial}" for frame in _frames(data, "server")]
         case ["cut", serial]:
             return [f"loses connection {serial}"]
-        case ["resolved", _, addresses]:
-            return [f"learns the addresses {addresses}"]
+        case ["resolved", host, addresses]:
+            return [f"learns that {host} has the addresses {addresses}"]
+        case ["not_resolved", host]:
+            return [f"learns that the look-up of {host} has failed"]
         case ["cancel", call]:
             return [f"abandons call {call}"]
         case ["new" | "tick" | "write" | "look" | "connected" | "stall", *_]:

@@ -34,7 +34,7 @@ class Core(Protocol):
 
 
 def entry_of(language: Language) -> Path:
-    """Return the file with the commands of a client's replayer, and its planted bug."""
+    """Return the file with the commands of a client's replayer, and its planted bugs."""
     return HARNESS_DIR / "replayers" / f"{language.name}.toml"
 
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from ticketing_spec import codec
 
-from ticketing_conformance.lockstep.connection import ADDRESSES, HOST_NAME, PORT, Connection, Phase
+from ticketing_conformance.lockstep.connection import ADDRESSES, PORT, Connection, Phase
 from ticketing_conformance.lockstep.frames import Frame, error, frames_in, reply, value_of
 from ticketing_conformance.lockstep.lines import NS_PER_MS, require
 from ticketing_conformance.lockstep.locks import Locks
+from ticketing_conformance.lockstep.name_server import NODE_NAMES, NameServer
 from ticketing_conformance.streams import the_spec
 
 SECRET = b"secret"
@@ -21,13 +22,20 @@ _REFUSED_REQUESTS = {
 }
 _IDLE_MARGIN_MS = 77
 """Keeps the server's idle timeout from coinciding with the client's."""
+_STRANGER_SLOT = 4
+_STRANGER_IDENTITY = 255
 
 
 class Service:
     """The nodes at `ADDRESSES`, which share one lock table."""
 
-    def __init__(self, *, is_cluster: bool) -> None:
+    def __init__(self, *, is_cluster: bool, has_node_names: bool) -> None:
         self.is_cluster = is_cluster
+        self.has_node_names = has_node_names
+        """Whether the URL and the nodes use `NODE_NAMES`, and never an address."""
+        self.name_server = NameServer()
+        self.vacated: dict[str, str] = {}
+        """What is at each address that a node has left, as the step `move` names it."""
         self.locks = Locks()
         self.connections: dict[str, Connection] = {}
         self.node_states = dict.fromkeys(ADDRESSES, "up")
@@ -40,6 +48,11 @@ class Service:
         self._keepalive_s = the_spec().constant(f"keepalive_s_{self._mode}")
         silence_ms = the_spec().constant("silence_keepalives") * self._keepalive_s * 1000
         self._idle_timeout_ns = (silence_ms + _IDLE_MARGIN_MS) * NS_PER_MS
+
+    def node_at(self, address: str) -> str:
+        """Return the node at an address, or what has taken its place."""
+        nodes = {now: node for node, now in self.name_server.addresses.items()}
+        return nodes.get(address) or self.vacated[address]
 
     def served(self) -> list[Connection]:
         """Return the connections whose requests are answered."""
@@ -64,7 +77,7 @@ class Service:
         if notices := self.locks.expire(now_ns):
             self.notify(notices)
         for connection in self.connections.values():
-            if connection.is_closed or connection.holds_requests or connection.host == HOST_NAME:
+            if connection.is_closed or connection.holds_requests:
                 continue
             if connection.phase is Phase.DIALLED:
                 self._accept(connection)
@@ -77,14 +90,18 @@ class Service:
         self.locks.settle_waiters(now_ns)
 
     def _leader_address(self) -> bytes:
-        return f"{self.leader}:{PORT}".encode() if self.is_cluster and self.leader else b""
+        if not self.is_cluster or not self.leader:
+            return b""
+        if self.has_node_names:
+            return f"{NODE_NAMES[ADDRESSES.index(self.leader)]}:{PORT}".encode()
+        return f"{self.name_server.addresses[self.leader]}:{PORT}".encode()
 
     def _accept(self, connection: Connection) -> None:
-        state = self.node_states[connection.host]
+        state = self.node_states.get(connection.node, connection.node)
         if state == "down":
             connection.cut()
-        elif state == "up":
-            slot = ADDRESSES.index(connection.host)
+        elif state != "silent":
+            slot = ADDRESSES.index(connection.node) if state == "up" else _STRANGER_SLOT
             fields: codec.Fields = {
                 "min_version": 4,
                 "max_version": self.version,
@@ -111,21 +128,25 @@ class Service:
                 self.locks.settle_waiters(now_ns)
 
     def _welcome(self, connection: Connection, hello: Frame) -> None:
-        if self.hello_refusal:
-            connection.close_with(error(self.hello_refusal))
+        if refusal := "auth_failed" if connection.node == "refusing" else self.hello_refusal:
+            connection.close_with(error(refusal))
             return
-        if not self.is_cluster:
+        identity = self.identity
+        if connection.node == "stranger":
+            role, connection.phase = "leader" if self.is_cluster else "standalone", Phase.SENT_AWAY
+            identity = _STRANGER_IDENTITY
+        elif not self.is_cluster:
             role, connection.phase = "standalone", Phase.SERVED
         elif self.leader is None:
             role, connection.phase = "unknown", Phase.AWAITS_LEADER
-        elif self.leader == connection.host:
+        elif self.leader == connection.node:
             role, connection.phase = "leader", Phase.SERVED
         else:
             role, connection.phase = "follower", Phase.SENT_AWAY
         fields: dict[str, int | bytes] = {
             "role": value_of("role", role),
             "keepalive_s": self._keepalive_s,
-            "fingerprint": bytes([self.identity if self.is_cluster else 0]) * 32,
+            "fingerprint": bytes([identity if self.is_cluster else 0]) * 32,
             "leader": self._leader_address(),
         }
         nonce = hello.fields["client_nonce"]
@@ -134,6 +155,7 @@ class Service:
 
     def _answer(self, connection: Connection, request: Frame, now_ns: int) -> None:
         request_id, refusal = request.fields["request_id"], self.request_refusal
+        require(connection.node != "stranger", "a request goes to a stranger at an old address")
         require(request_id > connection.last_request_id, "requests are sent out of order")
         connection.last_request_id = request_id
         if not connection.is_served:

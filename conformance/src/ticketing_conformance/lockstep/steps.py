@@ -13,6 +13,8 @@ _LEASES = (30003, 30003, 201, 699, 3009, 9021, 120009)
 _WAITS = ("forever", "forever", 0, 307, 2111, 12007)
 _AGES = (0, 1, 2, 3)
 """Which call, ticket or reference a step takes: 0 is the newest, and the count wraps around."""
+_NAMED_URLS = ("name", "names", "names", "single_name")
+_NAME_FAULTS = ("name_server", "move")
 _REFUSALS = ("overloaded", "forbidden", "lease_too_long", "upgrade_pending", "bad_frame")
 _FATAL_ERRORS = ("idle_timeout", "bad_frame", "taken_over", "slow_reader", "not_serving")
 
@@ -32,7 +34,7 @@ KINDS = {
         0,
         "the program creates a client",
         {
-            "url": ("single", "single", "cluster", "cluster", "one_node", "name"),
+            "url": ("single", "single", "cluster", "cluster", "one_node", *_NAMED_URLS),
             "reply_timeout": (10000, 10000, 1709),
             "release_on_close": (1, 1, 1, 0),
             "connect_for": (0, 2503),
@@ -86,6 +88,20 @@ KINDS = {
         "the leader changes to {leader}",
         {"leader": (2, 1, 3, "none"), "notice": ("redirect", "not_serving", "silence", "cut")},
     ),
+    "name_server": Kind(
+        6,
+        "the name server is {state}",
+        {
+            "state": ("silent", "refusing", "slow", "slow", "up"),
+            "ms": (407, 407, 131, 1303, 5003, 12011),
+            "number": ("all", "all", "all", 1, 2, 3),
+        },
+    ),
+    "move": Kind(
+        4,
+        "nodes get new addresses",
+        {"number": ("all", "all", 1, 2, 3), "old": ("down", "silent", "stranger", "refusing")},
+    ),
     "wipe": Kind(1, "the server restarts without its tickets"),
     "replace": Kind(0.7, "another service takes over the addresses"),
     "switch_version": Kind(1, "the server restarts with the other protocol version"),
@@ -95,7 +111,7 @@ KINDS = {
         {"code": ("auth_failed", "forbidden")},
     ),
     "refuse": Kind(2, "the server answers requests with {code}", {"code": _REFUSALS}),
-    "fatal": Kind(0.7, "the server closes the connection with {code}", {"code": _FATAL_ERRORS}),
+    "fatal": Kind(1.2, "the server closes the connection with {code}", {"code": _FATAL_ERRORS}),
 }
 
 
@@ -152,6 +168,8 @@ def parse_steps(text: str) -> list[Step]:
     steps = [_parse_step(part) for part in text.split(";") if part.strip()]
     if [index for index, step in enumerate(steps) if step.verb == "client"] != [0]:
         raise BadStep("a trace must begin with its only `client` step")
+    if steps[0].arguments["url"] not in _NAMED_URLS and any(it.verb == "move" for it in steps):
+        raise BadStep("nodes can move only if the URL has names")
     return steps
 
 
@@ -175,8 +193,10 @@ def _draw(verb: str, chance: random.Random) -> Step:
 def generate(seed: int, *, stalls: bool = False) -> list[Step]:
     """Return a seed's trace. It has only some kinds of step, so that no fault hides the others."""
     chance = random.Random(seed)
+    client = _draw("client", chance)
     is_used = {verb: chance.random() < 0.6 for verb in KINDS}
+    is_used |= dict.fromkeys(_NAME_FAULTS, client.arguments["url"] in _NAMED_URLS)
     is_used |= {"acquire": True, "sleep": True, "stall": stalls}
     weights = [kind.weight * is_used[verb] for verb, kind in KINDS.items()]
     verbs = chance.choices(list(KINDS), weights, k=chance.randint(10, 70))
-    return [_draw(verb, chance) for verb in ("client", *verbs)]
+    return [client, *(_draw(verb, chance) for verb in verbs)]

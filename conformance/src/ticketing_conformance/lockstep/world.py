@@ -7,13 +7,14 @@ from dataclasses import dataclass
 
 from ticketing_spec.codec import Malformed
 
-from ticketing_conformance.lockstep.connection import ADDRESSES, HOST_NAME
+from ticketing_conformance.lockstep.connection import ADDRESSES
 from ticketing_conformance.lockstep.driver import Driver
 from ticketing_conformance.lockstep.faults import Faults
 from ticketing_conformance.lockstep.invariants import Invariants
 from ticketing_conformance.lockstep.ledger import Ledger
 from ticketing_conformance.lockstep.lines import NS_PER_MS, Exchange, Violation
 from ticketing_conformance.lockstep.locks import Claim
+from ticketing_conformance.lockstep.name_server import NODE_NAMES, SHARED_NAME
 from ticketing_conformance.lockstep.program import Program, by_age
 from ticketing_conformance.lockstep.replayers import Core, Crashed
 from ticketing_conformance.lockstep.service import Service
@@ -24,7 +25,9 @@ _HOSTS = {
     "single": ADDRESSES[0],
     "one_node": ADDRESSES[0],
     "cluster": ",".join(ADDRESSES),
-    "name": HOST_NAME,
+    "name": SHARED_NAME,
+    "names": ",".join(NODE_NAMES),
+    "single_name": NODE_NAMES[0],
 }
 _REST_MS = 14_000
 """Enough time to notice a dead connection, to reconnect, and to check the tickets."""
@@ -46,7 +49,11 @@ class World:
     """Carries out steps. Its own steps are those that concern time or both sides."""
 
     def __init__(self, core: Core, client: Step) -> None:
-        self._service = Service(is_cluster=client.arguments["url"] != "single")
+        url = client.arguments["url"]
+        self._service = Service(
+            is_cluster=url not in ("single", "single_name"),
+            has_node_names=url in ("names", "single_name"),
+        )
         self._faults = Faults(self._service)
         self._ledger = Ledger()
         self._invariants = Invariants(self._ledger, self._service, self._faults)

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
-import socket
 import subprocess
 import sys
-import threading
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -20,6 +18,7 @@ from tests.patience import wait_until_ready
 from tests.programs.servers import Server, is_static
 from tests.programs.system_faults import HANG, SystemFaults
 from tools.builds.environments import ROOT
+from tools.testing.name_server import NameServer
 
 SECRET = "0123456789abcdef0123456789abcdef"
 
@@ -52,35 +51,6 @@ def test_sigterm_ends_a_server_that_waits_for_its_own_name(
         assert "DNS" in server.log
 
 
-class NameServers:
-    """A silent name server, and after it one that answers from `records`."""
-
-    def __init__(self, folder: Path) -> None:
-        self.records = {f"{name}.example": f"127.0.1.{n}" for n, name in enumerate("abc", 1)}
-        self._silent, self._second = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))
-        self._silent.bind(("127.0.0.2", 53))
-        self._second.bind(("127.0.0.3", 53))
-        self.conf = folder / "resolv.conf"
-        self.conf.write_text("nameserver 127.0.0.2\nnameserver 127.0.0.3\n")
-        subprocess.run(["mount", "--bind", self.conf, "/etc/resolv.conf"], check=True)
-        threading.Thread(target=self._answer, daemon=True).start()
-
-    def _answer(self) -> None:
-        while True:
-            query, sender = self._second.recvfrom(512)
-            labels, at = [], 12
-            while size := query[at]:
-                labels.append(query[at + 1 : at + 1 + size].decode())
-                at += 1 + size
-            host = self.records.get(".".join(labels).lower())
-            record = b""
-            if host and query[at + 1 : at + 3] == b"\0\1":
-                # An A record for the name in the question, with a time to live of 0.
-                record = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4" + socket.inet_aton(host)
-            header = query[:2] + bytes((0x81, 0x80, 0, 1, 0, bool(record), 0, 0, 0, 0))
-            self._second.sendto(header + query[12 : at + 5] + record, sender)
-
-
 def _node(program: list[str], folder: Path, slot: int, host: str) -> Server:
     cluster = ",".join(
         f"{name}.example:5226/127.0.0.1:{6000 + number}" for number, name in enumerate("abc")
@@ -105,7 +75,11 @@ def _expect_a_grant() -> None:
 
 def _run_cluster(folder: Path, program: list[str]) -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    dns = NameServers(folder)
+    records = {f"{name}.example": f"127.0.1.{n}" for n, name in enumerate("abc", 1)}
+    NameServer("127.0.0.2", records).state = "silent"
+    dns = NameServer("127.0.0.3", records)
+    (conf := folder / "resolv.conf").write_text("nameserver 127.0.0.2\nnameserver 127.0.0.3\n")
+    subprocess.run(["mount", "--bind", conf, "/etc/resolv.conf"], check=True)
     with ExitStack() as stack:
         a, b, c, moved = (
             stack.enter_context(closing(_node(program, folder, slot, host)))
@@ -132,7 +106,7 @@ def _run_cluster(folder: Path, program: list[str]) -> None:
         eventually(lambda: a.log.count("peer_up") >= 5, "the first node finds the moved node")
 
         # From now on, a look-up takes five minutes, which is longer than `terminate` waits.
-        dns.conf.write_text("nameserver 127.0.0.2\n" * 2 + "options timeout:30 attempts:5\n")
+        conf.write_text("nameserver 127.0.0.2\n" * 2 + "options timeout:30 attempts:5\n")
         assert b.terminate() == 0
         b.start()
         assert moved.terminate() == 0

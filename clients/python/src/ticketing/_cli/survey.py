@@ -22,7 +22,7 @@ from ticketing._core.handshake import Welcome
 from ticketing._core.urls import Endpoint
 from ticketing._driver.base import CERTIFICATE_HINT
 from ticketing._options import Options
-from ticketing._transport.sockets import describe_failure, is_name, resolve
+from ticketing._transport.sockets import describe_failure, resolve
 from ticketing._wire import constants_gen as c
 from ticketing._wire import frames
 from ticketing.errors import AuthError, ConnectionFailedError, InvalidArgumentError, TicketingError
@@ -121,7 +121,7 @@ class Survey:
         return [row for one in tries for row in one.result()]
 
     def _try_endpoint(self, row: Row) -> list[Row]:
-        addresses = self._look_up(row) if is_name(row.endpoint) else [row.endpoint.host]
+        addresses = self._look_up(row) if row.endpoint.has_name else [row.endpoint.host]
         tries = [_in_thread(partial(self._seek_leader, row, address)) for address in addresses]
         return [one.result() for one in tries] or [row]
 

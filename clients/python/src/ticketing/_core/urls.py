@@ -18,12 +18,24 @@ _QUOTES = "\"'`\u2018\u2019\u201c\u201d"
 _HOST = re.compile(r"[A-Za-z0-9._\-]+", re.ASCII)
 
 
+def _is_octet(text: str) -> bool:
+    return text.isdecimal() and len(text) <= 3 and text == str(int(text) & 0xFF)
+
+
 class Endpoint(NamedTuple):
     """A server address: either a host and port, or a Unix socket path."""
 
     host: str = ""
     port: int = 0
     path: str = ""
+
+    @property
+    def has_name(self) -> bool:
+        """Whether the host has to be looked up."""
+        if self.path or ":" in self.host:
+            return False
+        parts = self.host.split(".")
+        return len(parts) != 4 or not all(map(_is_octet, parts))
 
     def __str__(self) -> str:
         if self.path:

@@ -25,17 +25,6 @@ _USER_TIMEOUT_MS = 120_000
 SocketT = TypeVar("SocketT", bound=_socket.socket)
 
 
-def is_name(endpoint: Endpoint) -> bool:
-    """Return whether an endpoint's host has to be resolved."""
-    if endpoint.path or ":" in endpoint.host:
-        return False
-    try:
-        _socket.inet_pton(_socket.AF_INET, endpoint.host)
-    except OSError:
-        return True
-    return False
-
-
 def resolve(endpoint: Endpoint) -> list[str]:
     """Return the addresses of an endpoint's host name. This can block for seconds."""
     is_green = is_patched("socket", "getaddrinfo")

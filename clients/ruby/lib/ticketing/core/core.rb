@@ -15,6 +15,7 @@ module Ticketing
   #   {#take_output} to the link's connection;
   # - call {#on_time} when the clock reaches {#next_ns}, after it has read the sockets;
   # - report each connection's events with its serial number, so that stale ones are ignored;
+  # - answer each `LookUp` effect exactly once, even after its attempt has ended;
   # - call {#abandon} if a caller is interrupted, and {#abort} before its own thread ends.
   #
   # Invariants of a request:
@@ -86,8 +87,13 @@ module Ticketing
     end
 
     # Handles the addresses that the driver found for a host name.
-    def resolved(serial, addresses, now_ns)
-      handle_link_event(@link.resolved(serial, addresses, now_ns), now_ns)
+    def resolved(host, addresses, now_ns)
+      handle_link_event(@link.resolved(host, addresses, now_ns), now_ns)
+    end
+
+    # Handles a failed look-up.
+    def not_resolved(host, error, now_ns)
+      handle_link_event(@link.not_resolved(host, error, now_ns), now_ns)
     end
 
     # Handles a closed connection or a failed connection attempt.
@@ -105,6 +111,7 @@ module Ticketing
         when HeldTicket then @tickets.on_deadline(due, now_ns)
         when Link then handle_link_event(due.on_deadline(now_ns), now_ns)
         when Scout then due.try_next(now_ns)
+        when Names then due.refresh(now_ns)
         when ReleaseTimeout then settle_call(due.call, error: due.ticket.release_error)
         else tick_close(now_ns)
         end

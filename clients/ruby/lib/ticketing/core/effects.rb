@@ -6,10 +6,12 @@ module Ticketing
     # Deliver a call's outcome: either a value (a HeldTicket, an Inspection or nil) or an error.
     Settled = Struct.new(:call, :value, :error)
     # Open a connection. The serial number identifies this attempt when the driver reports the
-    # result. If the host is a name and there is no address, resolve the name instead; the core then
-    # asks for a connection to each address in turn. Up to two connections are open at once: the
-    # client's own, and a scout's. Only one is being opened at a time.
+    # result. If the host is a name and there is no address, only call `Link#resolving`; the core then
+    # asks for a look-up, and for a connection to each address in turn. Up to two connections are open
+    # at once: the client's own, and a scout's. Only one is being opened at a time.
     ConnectTo = Struct.new(:serial, :endpoint, :address)
+    # Look up a host name, and call `resolved` or `not_resolved` once, however late.
+    LookUp = Struct.new(:host)
     # Write a scout's hello. All other bytes come from `take_output`.
     Send = Struct.new(:serial, :data)
     # Drop the connection or connection attempt with the given serial number, discarding unsent

@@ -40,6 +40,7 @@ module Ticketing
     def initialize(core)
       @core = core
       @rounds = Rounds.new(core.settings.endpoints)
+      @names = Names.new(core)
       @backoff = Backoff.new(core.settings.seed)
       @state = :idle
       @serial = 0
@@ -57,6 +58,11 @@ module Ticketing
     # Whether a connection attempt waits for the resolver or the server.
     def attempting?
       %i[resolving connecting hello_sent].include?(@state)
+    end
+
+    # Whether the connection attempt waits for the look-up of this host name.
+    def awaits?(host)
+      @state == :resolving && @endpoint.host == host
     end
 
     # The protocol version of the connection, if it is ready.
@@ -134,25 +140,36 @@ module Ticketing
       @state = :ended
       @outgoing = []
       @core.deadlines.clear(self)
+      @core.deadlines.clear(@names)
     end
 
-    # Called when the driver starts to look up a host name, which has its own time limit.
+    # Waits for the look-up of the attempt's host name, which has its own time limit.
     def resolving(serial, now_ns)
       return @scout.resolving(now_ns) if serial == @scout&.serial
       return unless serial == @serial && @state == :connecting
 
       @state = :resolving
       @may_repeat = false
-      @core.deadlines.set(self, now_ns + (CLIENT_RESOLVE_TIMEOUT_MS * Core::NS_PER_MS))
+      @core.deadlines.set(self, @names.look_up(@endpoint.host, now_ns))
     end
 
     # Tries the addresses of the host name, one after the other.
-    def resolved(serial, addresses, now_ns)
-      return @scout.resolved(addresses, now_ns) if serial == @scout&.serial
-      return unless serial == @serial && @state == :resolving
+    def resolved(host, addresses, now_ns)
+      skipped = end_look_up(host, addresses, now_ns)
+      return skipped && use_late_answer(skipped, addresses, now_ns) unless awaits?(host)
 
       @rounds.resolved(@endpoint, addresses)
       try_next(now_ns)
+    end
+
+    # Handles a failed look-up. The name may be gone with its node, whose old address would be silent,
+    # so the other nodes get a round before the client tries that address.
+    def not_resolved(host, error, now_ns)
+      end_look_up(host, [], now_ns)
+      return unless awaits?(host)
+
+      queue_kept_addresses if @names.trusted && @names.round_failed
+      on_connection_lost(error, now_ns)
     end
 
     # Records that bytes were written to the transport.
@@ -210,7 +227,7 @@ module Ticketing
       when :ready then watch_silence(now_ns)
       when *CONNECTED
         @may_repeat = false
-        @rounds.timed_out(@attempt)
+        @state == :resolving && @names.trusted ? skip_look_up : @rounds.timed_out(@attempt)
         drop_connection(why_timed_out, now_ns)
       end
     end
@@ -228,9 +245,36 @@ module Ticketing
       @state == :ready || CONNECTED.include?(@state)
     end
 
+    def end_look_up(host, addresses, now_ns)
+      skipped = @names.ended(host, addresses, now_ns)
+      @scout.try_next(now_ns) if @scout&.awaited == host
+      skipped
+    end
+
+    def skip_look_up
+      @names.skip(@endpoint)
+      queue_kept_addresses
+    end
+
+    def queue_kept_addresses
+      @service.guessed = true
+      @rounds.resolved(@endpoint, @names.answer(@endpoint.host))
+    end
+
+    # Tries a name's new addresses next, although the attempt that asked for them is over.
+    def use_late_answer(endpoint, addresses, now_ns)
+      @rounds.begin if @state == :backing_off
+      @rounds.resolved(endpoint, addresses)
+      return try_next(now_ns) if @state == :backing_off
+      return unless @state == :connecting && @names.kept?(@attempt)
+
+      @may_repeat = false
+      drop_connection('a look-up has found newer addresses', now_ns)
+    end
+
     def why_timed_out
       case @state
-      when :resolving then "the name was not resolved within #{CLIENT_RESOLVE_TIMEOUT_MS} ms"
+      when :resolving then "the name was not resolved within #{@names.limit_ms} ms"
       when :connecting
         "no greeting within #{@connect_ms} ms (check the port, and whether the server speaks TLS: use " \
         'ticketings:// if it does, and ticketing:// if not; a service mesh must treat the port as plain TCP)'
@@ -246,10 +290,18 @@ module Ticketing
         @core.deadlines.set(self, now_ns + (CLIENT_EXTRA_ROUND_DELAY_MS * Core::NS_PER_MS))
         return
       end
-      return RoundFailed.new(@rounds.result) unless @service.end_round(now_ns)
+      return round_failed(now_ns) unless @service.end_round(now_ns)
 
       @rounds.begin
       try_next(now_ns)
+    end
+
+    def round_failed(now_ns)
+      @names.round_failed = true
+      return RoundFailed.new(@rounds.result) unless @names.awaits_answer?(now_ns)
+
+      schedule_reconnect(now_ns)
+      nil
     end
 
     # `fallback` is the secret to use instead of the current one, which was refused.
@@ -290,6 +342,7 @@ module Ticketing
       @state = :backing_off
       @outgoing = []
       @rounds.lost = @attempt
+      @names.lost
       if now_ns - @ready_ns >= CLIENT_BACKOFF_RESET_MS * Core::NS_PER_MS then @backoff.reset
       elsif @has_replied then @backoff.shorten
       end
@@ -307,8 +360,13 @@ module Ticketing
     def attempt_failed(error, now_ns)
       return repeat_after_stall(now_ns) if stalls && @may_repeat
 
+      falls_back = error.is_a?(AuthError) && @served_secret && @served_secret != @handshake.secret
+      if error.is_a?(AuthError) && !falls_back && @names.kept?(@attempt)
+        @names.trusted = false # The address may be a stranger's by now.
+        error = ConnectionError.new(error.message)
+      end
       @rounds.failed(@attempt, error)
-      return try_next(now_ns) unless error.is_a?(AuthError) && @served_secret && @served_secret != @handshake.secret
+      return try_next(now_ns) unless falls_back
 
       @rounds.repeat(@attempt)
       try_next(now_ns, @served_secret)
@@ -350,8 +408,10 @@ module Ticketing
     def on_welcome(welcome, now_ns)
       @welcome = welcome
       @rounds.welcomed = true
-      admitted = @service.admits(welcome, now_ns)
-      return drop_connection("it belongs to another service than this client's", now_ns) unless admitted
+      unless @service.admits(welcome, now_ns)
+        @names.trusted = false # Only fresh addresses may move the client.
+        return drop_connection("it belongs to another service than this client's", now_ns)
+      end
       return wait_for_leader(now_ns) if welcome.role == ROLE_UNKNOWN
 
       @rounds.leader_named(welcome.leader, @endpoint) if welcome.leader
@@ -374,6 +434,7 @@ module Ticketing
         @backoff.reset
       end
       @service.served(@endpoint, @welcome)
+      @names.served(@welcome.role, now_ns)
       @ready_ns = now_ns
       @silence = Silence.new(@welcome.keepalive_ns, now_ns, leader: @welcome.role == ROLE_LEADER)
       @silence.reconnected_ns = now_ns if @served_secret
@@ -415,7 +476,7 @@ module Ticketing
         silent_s = (now_ns - @silence.received_ns) / Core::NS_PER_S.to_f
         return drop_connection("nothing received for #{silent_s.round(1)} s", now_ns)
       when :ping then @outgoing << KEEPALIVE
-      when :scout then (@scout = Scout.new(@core, @attempt, @welcome, @serials, @hellos)).try_next(now_ns)
+      when :scout then (@scout = Scout.new(@core, @attempt, @welcome, @names, @serials, @hellos)).try_next(now_ns)
       end
       set_silence_deadline
       nil

@@ -9,12 +9,15 @@ module Ticketing
 
     # The serial number of the scout's connection, or nil between connections.
     attr_reader :serial
+    # The host name whose look-up the scout waits for, if any.
+    attr_reader :awaited
 
     # `suspect` is the attempt that reached the silent leader, and `welcome` is what that leader said.
-    def initialize(core, suspect, welcome, serials, hellos)
+    def initialize(core, suspect, welcome, names, serials, hellos)
       @core = core
       @suspect = suspect
       @known = welcome
+      @names = names
       @serials = serials
       @hellos = hellos
       # A single endpoint may still lead to other nodes: a load balancer, or several addresses.
@@ -34,6 +37,8 @@ module Ticketing
     # Goes on to the next node, and returns nil. This is also what the scout's timer does.
     def try_next(now_ns)
       stop
+      @rounds.resolved(@attempt.endpoint, @names.answer(@awaited)) if @awaited
+      @awaited = nil
       unless (@attempt = @rounds.next)
         @rounds.begin
         return pause(CLIENT_EARLY_PING_DIVISOR, now_ns)
@@ -45,15 +50,10 @@ module Ticketing
       set_timeout(CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, now_ns)
     end
 
-    # Records that the driver is looking up a host name.
+    # Waits for the look-up of a host name, and then tries its last answer, new or old.
     def resolving(now_ns)
-      set_timeout(CLIENT_RESOLVE_TIMEOUT_MS, now_ns)
-    end
-
-    # Tries the addresses of the host name.
-    def resolved(addresses, now_ns)
-      @rounds.resolved(@attempt.endpoint, addresses)
-      try_next(now_ns)
+      @awaited = @attempt.endpoint.host
+      @core.deadlines.set(self, @names.look_up(@awaited, now_ns))
     end
 
     # Handles received bytes. Returns the new leader, if they prove that there is one.

@@ -6,6 +6,9 @@ module Ticketing
   class Service
     include Constants
 
+    # Whether the round relied on kept addresses, and so may have missed its own service.
+    attr_writer :guessed
+
     def initialize(core)
       @core = core
       @expects_cluster = core.settings.endpoints.size > 1
@@ -40,7 +43,7 @@ module Ticketing
     def end_round(now_ns)
       waited = now_ns - @leaderless_ns >= CLIENT_MOVE_WAIT_MS * Core::NS_PER_MS
       could_move = @may_move
-      @may_move = @met_other && !@met_own_leader && (waited || !@met_own)
+      @may_move = @met_other && !@met_own_leader && (waited || !@met_own) && !@guessed
       begin_round
       @may_move && !could_move
     end
@@ -77,7 +80,7 @@ module Ticketing
     private
 
     def begin_round
-      @met_other = @met_own = @met_own_leader = false
+      @met_other = @met_own = @met_own_leader = @guessed = false
     end
   end
 end

@@ -5,6 +5,11 @@ require 'ipaddr'
 module Ticketing
   # A server address: either a host and port, or a Unix socket path.
   Endpoint = Struct.new(:host, :port, :path) do
+    # Whether the host has to be looked up.
+    def name?
+      !path && !host.include?(':') && !host.match?(Urls::IPV4)
+    end
+
     def to_s
       return "unix:#{path}" if path
 
@@ -19,9 +24,11 @@ module Ticketing
             'or ticketing+unix:///path'
     HOST = /\A[A-Za-z0-9._-]+\z/
     ADDRESS = /\A(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]+))(?::(\d{1,5}))?\z/
+    OCTET = /25[0-5]|(?:2[0-4]|1\d|[1-9])?\d/
+    IPV4 = /\A#{OCTET}(?:\.#{OCTET}){3}\z/
     WITH_SCHEME = %r{\A([A-Za-z0-9+.-]+)://(.*)\z}m
     QUOTE = /\A(?:["'`]|\xe2\x80[\x98\x99\x9c\x9d])/n
-    private_constant :FORMS, :HOST, :ADDRESS, :WITH_SCHEME, :QUOTE
+    private_constant :FORMS, :HOST, :ADDRESS, :OCTET, :WITH_SCHEME, :QUOTE
 
     module_function
 
@@ -48,11 +55,6 @@ module Ticketing
 
       port = port ? port.to_i : default_port
       Endpoint.new(v6 || name, port) if port&.between?(1, 65_535)
-    end
-
-    # Whether a host is written as an IP address, and not as a name.
-    def ip_address?(host)
-      host.match?(/\A[\d.]+\z|:/)
     end
 
     def ipv6?(text)

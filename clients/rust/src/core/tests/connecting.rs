@@ -322,11 +322,12 @@ fn errors_carry_their_cause() {
 fn a_silent_address_is_skipped_and_a_disconnected_one_is_tried_last() {
     let [one, two, three] =
         [1, 2, 3].map(|last| std::net::SocketAddr::from(([192, 0, 2, last], 5225)));
-    let resolve = |rig: &mut Rig, addresses| {
+    let resolve = |rig: &mut Rig, mut addresses: Vec<std::net::SocketAddr>| {
+        addresses.iter_mut().for_each(|address| address.set_port(0));
         let serial = rig.serial();
         rig.enter(|core, now| core.resolving(serial, now));
         rig.pass(9_000);
-        rig.enter(|core, now| core.resolved(serial, addresses, now));
+        rig.enter(|core, now| core.resolved("a", &addresses, now));
     };
     let mut rig = Rig::new(vec![host("a")]);
     resolve(&mut rig, vec![one, two, three]);

@@ -137,7 +137,7 @@ impl Rig {
                 }
                 Effect::Disconnect { serial } => self.disconnects.push(serial),
                 Effect::Send { .. } => self.scout_hellos += 1,
-                Effect::Lost(..) => {}
+                Effect::Lost(..) | Effect::LookUp { .. } => {}
                 Effect::Notify(event) => self.events.push(event.kind()),
                 Effect::Log(_, text) => self.logs.push(text),
                 Effect::Closed => self.closed = true,

@@ -65,11 +65,12 @@ fn scouts_take_turns_until_a_node_names_a_new_leader() {
 fn a_scout_tries_the_addresses_of_the_only_name_and_ends_when_the_leader_speaks() {
     let mut rig = waiting(&["a"]);
     expect_attempt(&mut rig, 625 + 2500, "a");
-    let addresses = ["127.0.0.1:5225", "127.0.0.2:5225"].map(|address| address.parse().unwrap());
+    let addresses = ["127.0.0.1:0", "127.0.0.2:0"].map(|address| address.parse().unwrap());
     rig.enter(|core, now| core.resolving(2, now));
-    rig.enter(|core, now| core.resolved(2, addresses.to_vec(), now));
+    rig.enter(|core, now| core.resolved("a", &addresses, now));
     rig.greet();
-    assert_eq!((rig.scout_hellos, rig.address), (0, Some(addresses[1])));
+    let second = "127.0.0.2:5225".parse().ok();
+    assert_eq!((rig.scout_hellos, rig.address), (0, second));
     rig.slot = Some(1);
     rig.greet();
     assert_eq!(rig.scout_hellos, 1);

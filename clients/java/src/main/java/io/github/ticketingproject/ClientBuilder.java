@@ -49,6 +49,7 @@ public final class ClientBuilder {
     private Consumer<? super Event> onEvent;
     private Consumer<? super Throwable> onFatalError;
     private Executor executor;
+    private LookUps.Resolver resolver = LookUps::resolve;
     private System.Logger logger;
     private Long clientId;
     private byte[] seed;
@@ -343,6 +344,12 @@ public final class ClientBuilder {
         return this;
     }
 
+    /** Replaces the JVM's resolver, for the client's own tests. */
+    ClientBuilder resolver(LookUps.Resolver resolver) {
+        this.resolver = resolver;
+        return this;
+    }
+
     private static byte[] checkLength(String name, byte[] given, int length) {
         if (given.length != length) {
             throw Arguments.invalid(
@@ -401,7 +408,7 @@ public final class ClientBuilder {
         Supplier<byte[]> secrets = given != null ? () -> given : environment.secret(log);
         Transport transport = new Transport(tls, tlsContext == null, tlsServerName, secrets);
         EventHook hook = onEvent == null ? null : new EventHook(onEvent, log);
-        Driver driver = new Driver(settings(target), transport, log, hook, onFatalError);
+        Driver driver = new Driver(settings(target), transport, resolver, log, hook, onFatalError);
         return new ConnectedClient(driver, executor, keyPrefix.length > 0);
     }
 

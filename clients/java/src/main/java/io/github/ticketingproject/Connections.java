@@ -49,11 +49,6 @@ final class Connections {
         outputReady.signalAll();
     }
 
-    void resolve(long serial, String host) {
-        // Nothing waits for this thread, because a lookup can't be stopped.
-        driver.startWorker("ticketing-resolve", () -> lookUp(serial, host));
-    }
-
     void connect(long serial, Endpoint endpoint, String address) {
         Attempt next = new Attempt(serial);
         primary = next;
@@ -94,19 +89,6 @@ final class Connections {
     }
 
     // The threads.
-
-    private void lookUp(long serial, String host) {
-        try {
-            List<String> addresses = Transport.resolve(host);
-            driver.enter(
-                    (core, nowNs) -> {
-                        core.resolved(serial, addresses, nowNs);
-                        return null;
-                    });
-        } catch (IOException e) {
-            onDisconnected(new Attempt(serial), Failure.ofConnection(transport.explain(e), e));
-        }
-    }
 
     private void run(Attempt attempt, Conversation conversation) {
         try {

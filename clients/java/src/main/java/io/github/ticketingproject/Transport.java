@@ -15,7 +15,6 @@ import java.nio.channels.SocketChannel;
 import java.security.cert.CertPathBuilderException;
 import java.security.cert.CertificateException;
 import java.security.cert.X509Certificate;
-import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.function.Supplier;
@@ -53,14 +52,6 @@ final class Transport {
     /** Returns the secret for a new connection. This may read a file. */
     byte[] secret() {
         return secrets.get();
-    }
-
-    /** Returns the IP addresses of a host name. */
-    static List<String> resolve(String host) throws UnknownHostException {
-        return Arrays.stream(InetAddress.getAllByName(host))
-                .map(InetAddress::getHostAddress)
-                .distinct()
-                .toList();
     }
 
     /** Connects to an endpoint at one of its IP addresses, which is null for a Unix socket. */

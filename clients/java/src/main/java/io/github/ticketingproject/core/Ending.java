@@ -284,6 +284,10 @@ final class Ending extends Alarm {
         }
     }
 
+    boolean isClosing() {
+        return isClosing;
+    }
+
     void finishCloseIfDrained(long nowNs) {
         if (isClosing && !core.requests.hasPendingCleanup()) {
             finishClose(nowNs);
@@ -304,6 +308,7 @@ final class Ending extends Alarm {
         core.tickets.markAllLost(reason, false);
         failPending(failure, nowNs);
         core.link.close();
+        core.deadlines.clear(core.names);
         core.deadlines.clear(this);
         isClosing = false;
         List<Call> waiting = closing;

@@ -8,6 +8,7 @@ import java.util.Collections;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -33,7 +34,7 @@ final class Rounds {
     /** The places that have timed out since the last ordinary round began. */
     private final Map<Place, Failure> silent = new HashMap<>();
 
-    private final List<FailedAttempt> failures = new ArrayList<>();
+    private final Map<Place, FailedAttempt> failures = new LinkedHashMap<>();
     private boolean isWelcomed;
     private Endpoint retried;
     private boolean hasMetFollower;
@@ -127,7 +128,7 @@ final class Rounds {
 
     boolean hasFurtherAddresses(Endpoint endpoint) {
         return queue.stream()
-                .filter(place -> place.endpoint().equals(endpoint))
+                .filter(place -> place.endpoint().equals(endpoint) && place.isResolved())
                 .anyMatch(place -> !tried.contains(place) && !isSkipped(place));
     }
 
@@ -135,12 +136,12 @@ final class Rounds {
         return extraRounds > 0 && silent.containsKey(place) && !place.endpoint().equals(retried);
     }
 
-    /** Records why an attempt failed. */
+    /** Records why an attempt failed. If it was a repetition, the earlier failure is replaced. */
     void failed(Place place, Failure failure) {
         boolean isOneOfSeveral =
                 place.address() != null && withSeveralAddresses.contains(place.endpoint());
         String at = isOneOfSeveral ? " (at " + place.address() + ")" : "";
-        failures.add(new FailedAttempt(place.endpoint(), at, failure));
+        failures.put(place, new FailedAttempt(place.endpoint(), at, failure));
     }
 
     /** Makes the attempt that has just failed once more. */
@@ -207,7 +208,7 @@ final class Rounds {
      */
     Failure result() {
         String text =
-                failures.stream()
+                failures.values().stream()
                         .map(
                                 attempt ->
                                         attempt.endpoint
@@ -220,12 +221,13 @@ final class Rounds {
             text = "no endpoint was left to try";
         }
         Throwable cause =
-                failures.stream()
+                failures.values().stream()
                         .map(attempt -> attempt.failure.cause())
                         .filter(Objects::nonNull)
                         .reduce((first, last) -> last)
                         .orElse(null);
-        if (!isWelcomed && failures.stream().anyMatch(r -> r.failure.kind() == Kind.AUTH)) {
+        if (!isWelcomed
+                && failures.values().stream().anyMatch(r -> r.failure.kind() == Kind.AUTH)) {
             return new Failure(Kind.AUTH, "no server accepted this client: " + text, null, cause);
         }
         return new Failure(Kind.CONNECTION, "no server could be reached: " + text, null, cause);

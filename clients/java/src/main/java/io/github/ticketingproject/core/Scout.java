@@ -25,8 +25,11 @@ final class Scout extends Alarm {
     private Place place;
     private ReplyReader reader;
 
-    /** The serial number of the scout's connection or lookup, or 0 if it has none. */
+    /** The serial number of the scout's connection, or 0 if it has none. */
     private long serial;
+
+    /** The host name whose look-up the scout waits for, or null. */
+    private String awaited;
 
     Scout(Core core) {
         this.core = core;
@@ -35,6 +38,10 @@ final class Scout extends Alarm {
 
     boolean owns(long serial) {
         return serial == this.serial;
+    }
+
+    boolean awaits(String host) {
+        return host.equals(awaited);
     }
 
     void start(Suspect suspect, long nowNs) {
@@ -55,11 +62,18 @@ final class Scout extends Alarm {
             core.effects.disconnect(serial);
         }
         serial = 0;
+        awaited = null;
         core.deadlines.clear(this);
     }
 
-    /** Goes on to the next node. This is also what the scout's timer does. */
+    /**
+     * Goes on to the next node, or to the last answer of an awaited name, new or old. This is also
+     * what the scout's timer does.
+     */
     void tryNext(long nowNs) {
+        if (awaited != null) {
+            rounds.resolved(place.endpoint(), core.names.answer(awaited));
+        }
         stop();
         place = rounds.next();
         if (place == null) {
@@ -67,22 +81,17 @@ final class Scout extends Alarm {
             pause(CLIENT_EARLY_PING_DIVISOR, nowNs);
             return;
         }
-        serial = core.takeSerial();
+        long next = core.takeSerial();
         if (place.isName()) {
-            setTimeout(CLIENT_RESOLVE_TIMEOUT_MS, nowNs);
-            core.effects.resolve(serial, place.endpoint().host());
+            awaited = place.endpoint().host();
+            core.deadlines.set(this, core.names.lookUp(awaited, nowNs));
             return;
         }
+        serial = next;
         reader = new ReplyReader();
         handshake.begin(suspect.secret);
         setTimeout(CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, nowNs);
         core.effects.scout(serial, place.endpoint(), place.address());
-    }
-
-    /** Tries the addresses that the driver found for a host name. */
-    void resolved(List<String> addresses, long nowNs) {
-        rounds.resolved(place.endpoint(), addresses);
-        tryNext(nowNs);
     }
 
     /** Handles received bytes. Returns the new leader if they prove that there is one, or null. */

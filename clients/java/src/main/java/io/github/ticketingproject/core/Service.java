@@ -32,6 +32,9 @@ final class Service {
     private boolean hasMetOwn;
     private boolean hasMetOwnLeader;
 
+    /** Whether this round relied on kept addresses, and so may have missed its own service. */
+    private boolean hasGuessed;
+
     Service(List<Endpoint> endpoints, Effects effects) {
         this.effects = effects;
         expectsCluster = Set.copyOf(endpoints).size() > 1;
@@ -64,11 +67,17 @@ final class Service {
         }
     }
 
+    /** Records that this round has skipped a look-up, or has turned to kept addresses. */
+    void guessed() {
+        hasGuessed = true;
+    }
+
     /** Records a failed round. Returns whether the client has just been allowed to move. */
     boolean onRoundFailed(long nowNs) {
         boolean hasWaited = leaderlessNs <= nowNs - CLIENT_MOVE_WAIT_MS * NS_PER_MS;
         boolean couldMove = mayMove;
-        mayMove = hasMetOther && !hasMetOwnLeader && (hasWaited || !hasMetOwn);
+        boolean isGone = !hasMetOwnLeader && (hasWaited || !hasMetOwn);
+        mayMove = hasMetOther && isGone && !hasGuessed;
         beginRound();
         return mayMove && !couldMove;
     }
@@ -126,5 +135,6 @@ final class Service {
         hasMetOther = false;
         hasMetOwn = false;
         hasMetOwnLeader = false;
+        hasGuessed = false;
     }
 }

@@ -36,8 +36,8 @@ final class ReplayedEffects implements Effects {
     }
 
     @Override
-    public void resolve(long serial, String host) {
-        add("dial", serial, host);
+    public void lookUp(String host) {
+        add("look_up", host);
     }
 
     @Override

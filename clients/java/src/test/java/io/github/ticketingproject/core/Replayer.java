@@ -54,7 +54,10 @@ final class Replayer {
             case "new" -> create();
             case "tick" -> tick(previousNs);
             case "stall" -> core.stalled(nextNumber(), nowNs);
-            case "resolved" -> core.resolved(nextNumber(), nextList(), nowNs);
+            case "resolved" -> core.resolved(words.next(), nextList(), nowNs);
+            case "not_resolved" ->
+                    core.notResolved(
+                            words.next(), Failure.ofConnection("no such name", null), nowNs);
             case "connected" -> core.connected(nextNumber(), "secret".getBytes(US_ASCII));
             case "receive" -> receive(nextNumber(), HexFormat.of().parseHex(words.next()));
             case "cut" -> core.disconnected(nextNumber(), Failure.ofConnection("cut", null), nowNs);

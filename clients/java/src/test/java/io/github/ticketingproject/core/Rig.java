@@ -3,6 +3,7 @@ package io.github.ticketingproject.core;
 import io.github.ticketingproject.Event;
 import io.github.ticketingproject.Key;
 import io.github.ticketingproject.LostReason;
+import io.github.ticketingproject.wire.ConstantsGen;
 import io.github.ticketingproject.wire.Proofs;
 import io.github.ticketingproject.wire.Reply;
 import java.io.ByteArrayOutputStream;
@@ -23,6 +24,7 @@ final class Rig implements Effects {
     final List<String> effects = new ArrayList<>();
     final Outcome opened = new Outcome();
     long nowNs = 1_000 * MS;
+    private final String host;
     private long serial;
     private long scoutSerial;
 
@@ -60,6 +62,7 @@ final class Rig implements Effects {
     }
 
     Rig(String host, long connectForMs) {
+        this.host = host;
         Endpoint endpoint = new Endpoint(host, 1, null);
         core =
                 new Core(
@@ -86,7 +89,7 @@ final class Rig implements Effects {
     }
 
     void resolved(String... addresses) {
-        core.resolved(serial, List.of(addresses), nowNs);
+        core.resolved(host, List.of(addresses), nowNs);
     }
 
     /** Returns the addresses of all connection attempts. */
@@ -112,7 +115,14 @@ final class Rig implements Effects {
         welcome(scoutSerial, role, leader);
     }
 
-    private void welcome(long serial, int role, String leader) {
+    /** Refuses the latest connection attempt, which has read this secret from its file. */
+    void refuse(String secret) {
+        core.connected(serial, secret.getBytes(StandardCharsets.US_ASCII));
+        greet(serial);
+        reply('E', 0L, (byte) ConstantsGen.ERROR_AUTH_FAILED);
+    }
+
+    private byte[] greet(long serial) {
         byte mode = (byte) (slot == 255 ? 0 : 1);
         byte[] greeting =
                 ByteBuffer.allocate(26)
@@ -120,6 +130,11 @@ final class Rig implements Effects {
                         .put(new byte[] {4, (byte) maxVersion, mode, (byte) slot})
                         .array();
         core.receive(serial, greeting, greeting.length, nowNs);
+        return greeting;
+    }
+
+    private void welcome(long serial, int role, String leader) {
+        byte[] greeting = greet(serial);
         if (serial != scoutSerial) {
             hello = core.takeOutput(nowNs);
         }
@@ -228,8 +243,8 @@ final class Rig implements Effects {
     }
 
     @Override
-    public void resolve(long serial, String host) {
-        this.serial = serial;
+    public void lookUp(String host) {
+        effects.add("look up " + host);
     }
 
     @Override

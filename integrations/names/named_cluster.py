@@ -1,0 +1,98 @@
+"""Three `ticketingd` nodes that clients know by name, and one client in each language."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from ticketing_conformance.adapters.languages import Language
+from ticketing_conformance.adapters.process import Answer
+from ticketing_conformance.peers.real_server import RealServer
+from ticketing_conformance.polling import eventually
+from ticketing_server.testing import start_together
+
+from tools.builds.ticketingd_build import ticketingd_path
+
+SLOTS = range(3)
+NAMES = [f"node{slot}.test" for slot in SLOTS]
+PORTS = [5225 + slot for slot in SLOTS]
+URL = "ticketing://" + ",".join(f"{name}:{port}" for name, port in zip(NAMES, PORTS, strict=True))
+SECRET = "the-secret-of-both-clusters"
+# The JVM's own cache would hide the name server for 30 s.
+_NO_CACHE = {"JAVA_TOOL_OPTIONS": "-Dsun.net.inetaddr.ttl=0 -Dsun.net.inetaddr.negative.ttl=0"}
+
+
+def records_in(subnet: str) -> dict[str, str]:
+    """Return an address for each name, such as 127.0.1.1 for `127.0.1`."""
+    return {name: f"{subnet}.{slot + 1}" for slot, name in enumerate(NAMES)}
+
+
+class NamedCluster:
+    """The nodes reach each other without DNS. Another `peer_subnet` makes another cluster."""
+
+    def __init__(self, folder: Path, peer_subnet: str) -> None:
+        self.peers = list(records_in(peer_subnet).values())
+        self.nodes: list[RealServer] = []
+        self._folder = folder
+        folder.mkdir()
+
+    def start(self, hosts: Iterable[str] = ("0.0.0.0",) * 3) -> None:
+        members = ",".join(f"{self.peers[n]}:7000/{NAMES[n]}:{PORTS[n]}" for n in SLOTS)
+        self.nodes = [
+            RealServer(
+                [f"--cluster={members}", f"--slot={slot}", f"--data-dir={self._folder}/{slot}"],
+                {"TICKETING_SECRET": SECRET, "TICKETING_CLUSTER_SECRET": SECRET[::-1] * 2},
+                [ticketingd_path()],
+                listen=f"{host}:{PORTS[slot]}",
+            )
+            for slot, host in enumerate(hosts)
+        ]
+        start_together(self.nodes)
+        eventually(lambda: all(it.metric("ticketing_raft_voters") == 3 for it in self.nodes))
+
+    def leader(self) -> int:
+        def leaders() -> list[int]:
+            running = (slot for slot in SLOTS if self.nodes[slot].alive)
+            return [slot for slot in running if self.nodes[slot].metric("ticketing_raft_is_leader")]
+
+        return eventually(leaders, "a node leads")[0]
+
+    def close(self) -> None:
+        while self.nodes:
+            self.nodes.pop().close()
+
+
+class Clients:
+    """Gives the same command to each language's adapter. A key gets the language as its prefix."""
+
+    def __init__(self, languages: Iterable[Language]) -> None:
+        self._languages = list(languages)
+        self.adapters = {}
+
+    def open(self, **options: object) -> None:
+        for language in self._languages:
+            if language.name not in self.adapters:
+                self.adapters[language.name] = language.start(_NO_CACHE)[0]
+            fields = {"api": language.apis[0], "url": URL.encode(), "secret": SECRET.encode()}
+            fields |= {"key_prefix": f"{language.name}/".encode(), **options}
+            answer = self.adapters[language.name].ask("open", fields)
+            assert answer.status == "ok", f"{language.name}: {answer.text()}"
+
+    def ask(self, verb: str, name: str = "", **fields: object) -> dict[str, Answer]:
+        fields |= {"as": name} if name else {}
+        return {language: it.ask(verb, fields) for language, it in self.adapters.items()}
+
+    def expect(self, verb: str, name: str = "", **fields: object) -> dict[str, Answer]:
+        """Like `ask`, but every client must succeed."""
+        answers = self.ask(verb, name, **fields)
+        assert {it: answer.text() for it, answer in answers.items() if answer.status != "ok"} == {}
+        return answers
+
+    def at_once(self, verb: str, **fields: object) -> None:
+        """Start a call in all clients, and expect each to succeed."""
+        self.expect(verb, "call", detach=1, **fields)
+        self.expect("await", "call")
+
+    def close(self) -> None:
+        for adapter in self.adapters.values():
+            with suppress(OSError):
+                adapter.kill()
