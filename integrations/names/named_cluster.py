@@ -1,11 +1,9 @@
 """Three `ticketingd` nodes that clients know by name, and one client in each language."""
 
 from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 
 from ticketing_conformance.adapters.languages import Language
-from ticketing_conformance.adapters.process import Answer
 from ticketing_conformance.peers.real_server import RealServer
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import start_together
@@ -77,15 +75,12 @@ class Clients:
             answer = self.adapters[language.name].ask("open", fields)
             assert answer.status == "ok", f"{language.name}: {answer.text()}"
 
-    def ask(self, verb: str, name: str = "", **fields: object) -> dict[str, Answer]:
+    def expect(self, verb: str, name: str = "", **fields: object) -> None:
+        """Give the command to each client in turn, and expect each to succeed."""
         fields |= {"as": name} if name else {}
-        return {language: it.ask(verb, fields) for language, it in self.adapters.items()}
-
-    def expect(self, verb: str, name: str = "", **fields: object) -> dict[str, Answer]:
-        """Like `ask`, but every client must succeed."""
-        answers = self.ask(verb, name, **fields)
-        assert {it: answer.text() for it, answer in answers.items() if answer.status != "ok"} == {}
-        return answers
+        answers = {language: it.ask(verb, fields) for language, it in self.adapters.items()}
+        failures = {it: answer.text() for it, answer in answers.items() if answer.status != "ok"}
+        assert not failures, f"{verb}: {failures}"
 
     def at_once(self, verb: str, **fields: object) -> None:
         """Start a call in all clients, and expect each to succeed."""
@@ -94,5 +89,4 @@ class Clients:
 
     def close(self) -> None:
         for adapter in self.adapters.values():
-            with suppress(OSError):
-                adapter.kill()
+            adapter.kill()
