@@ -6,14 +6,14 @@ import json
 import re
 import textwrap
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from pathlib import Path
 
 from measure import failure_table, table
 from measure.everyday_figure import LONGEST_WAIT, SYSTEMS
 from measure.failure_table import Outcome, Trial
-from measure.figure import OURS, Result, Round, requests_per_s
+from measure.figure import OURS, Result, Round
 from measure.figures import FIGURES
 from measure.servers import BenchError
 from tools.builds.environments import ROOT
@@ -94,40 +94,47 @@ def headline(results: Sequence[Result]) -> list[str]:
     """Return the README's chart and claims. Their wording holds whichever side is ahead."""
     rows = {result.figure.name: result for result in results}
 
-    def medians(name: str, value: table.Value = requests_per_s) -> list[str]:
-        row = rows[name]
+    def medians(row: Result, value: table.Value | None = None) -> list[str]:
         return [table.number(row.side(side, value).median) for side in (OURS, row.peer)]
 
-    def times(name: str) -> str:
-        if rows[name].ratio.ties_with(1):
+    def times(row: Result) -> str:
+        if row.ratio.ties_with(1):
             return "about as fast"
         # Dividing the rounded figures gives the ratio that a reader gets.
-        ours, theirs = (float(figure.replace(",", "")) for figure in medians(name))
+        ours, theirs = (float(figure.replace(",", "")) for figure in medians(row))
         return f"{ours / theirs:.1f} times as fast"
+
+    def charted_beside_etcd(load: str) -> Result:
+        row = rows[table.EVERYDAY]
+        return Result(replace(row.figure, peer="etcd", value=itemgetter(load)), row.rounds)
 
     def longest_wait(system: str) -> str:
         return table.number(rows[table.EVERYDAY].side(system, itemgetter(LONGEST_WAIT)).median)
 
-    rate, _ = medians("steady-0")
+    rate, _ = medians(rows["steady-0"])
     mb = table.number(rows["steady-0"].side(OURS, itemgetter("mb")).most)
-    single_rate, _ = medians("ticketingd-disk")
-    single_mb, _ = medians("ticketingd-disk", itemgetter("mb"))
-    full_rate, _ = medians("steady-1000000")
+    single_rate, _ = medians(rows["ticketingd-disk"])
+    single_mb, _ = medians(rows["ticketingd-disk"], itemgetter("mb"))
+    full_rate, _ = medians(rows["steady-1000000"])
     full_mb = table.number(rows["steady-1000000"].side(OURS, itemgetter("mb")).most)
-    ordinary_rate, _ = medians("ticketingd-cluster-tls-64")
+    many, lone = charted_beside_etcd("64 callers"), charted_beside_etcd("1 caller")
+    ordinary_rate, _ = medians(many)
     claims = (
         "**If eight callers compete for one key on three nodes,** the longest wait is"
         f" {longest_wait(OURS)} ms. It is {longest_wait('zookeeper')} ms with ZooKeeper,"
         f" {longest_wait('etcd')} ms with etcd, and {longest_wait('redlock')} ms with Redlock.",
-        "**With 64 ordinary callers and TLS,** each making one request at a time, three"
-        f" `ticketingd` serve {ordinary_rate} requests a second. That is"
-        f" {times('ticketingd-cluster-tls-64')} as etcd. For one caller, they are"
-        f" {times('ticketingd-cluster-tls-1')}.",
+        "**With 64 ordinary callers,** each making one request at a time, three `ticketingd` serve"
+        f" {ordinary_rate} pairs a second. That is {times(many)} as etcd. For one caller, they are"
+        f" {times(lone)}.",
+        "**Beside etcd on a slower disk,** such as a cloud disk, they are"
+        f" {times(rows['ticketingd-cluster-slow-64'])} with 64 callers, and"
+        f" {times(rows['ticketingd-cluster-slow-1'])} with one.",
         "**With 3,200 pipelined requests, no TLS and an otherwise empty table,** one durable"
         f" `ticketingd` serves {single_rate} requests a second, in {single_mb} MB.",
         f"**Under that load, three nodes** serve {rate} requests a second, in at most {mb} MB each."
-        f" That is {times('steady-0')} as one {rows['steady-0'].peer} without a disk. While a"
-        f" million other locks are held, they serve {full_rate}, in {full_mb} MB each.",
+        f" On this host, that is {times(rows['steady-0'])} as one {rows['steady-0'].peer} without a"
+        f" disk. While a million other locks are held, they serve {full_rate}, in {full_mb} MB"
+        " each.",
     )
     items = (
         textwrap.fill(each, 140, initial_indent="- ", subsequent_indent="  ") for each in claims

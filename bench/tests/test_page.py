@@ -92,7 +92,7 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
     assert "the longest wait is 2.00 ms. It is 8.00 ms with ZooKeeper" in claims
-    assert "4.0 times as fast as etcd. For one caller, they are 4.0 times as fast." in claims
+    assert "serve 4,000 pairs a second. That is 4.0 times as fast as etcd." in claims
     assert "serve 4,000 requests a second, in at most 0.250 MB" in claims
     assert chart.count(">4,000<") == 3
 
@@ -101,6 +101,20 @@ def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
     page.publish([save(root / "one.json", 1)], root)
     claims = " ".join(texts(root)[1].split())
     assert "For one caller, they are about as fast." in claims
+    assert "they are about as fast with 64 callers, and about as fast with one." in claims
+
+
+def test_the_claims_about_etcd_come_from_the_chart_and_the_slower_disk(root: Path) -> None:
+    run = json.loads((root / "four.json").read_text())
+    rounds = {figure["name"]: figure["rounds"][0] for figure in run["figures"]}
+    rounds["everyday"]["etcd"] |= {"64 callers": 500, "1 caller": 800}
+    rounds["ticketingd-cluster-slow-64"][OURS] = side(3)
+    rounds["ticketingd-cluster-slow-1"][OURS] = side(2)
+    (root / "mixed.json").write_text(json.dumps(run))
+    page.publish([root / "mixed.json"], root)
+    claims = " ".join(texts(root)[1].split())
+    assert "8.0 times as fast as etcd. For one caller, they are 5.0 times as fast." in claims
+    assert "3.0 times as fast with 64 callers, and 2.0 times as fast with one." in claims
 
 
 def test_a_new_run_leaves_nothing_of_the_old_one(root: Path) -> None:

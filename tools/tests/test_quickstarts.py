@@ -249,7 +249,7 @@ def commands_of_the_main_page() -> list[str]:
 
 
 def test_the_main_page_serves_and_tests(clone: Path, home: Path) -> None:
-    serve, tests, _with_uv, _program, command = commands_of_the_main_page()
+    serve, _program, tests, command, _with_uv = commands_of_the_main_page()
     quickstart = read_quickstart((ROOT_DIR / "README.md").read_text("utf-8"))
     log = clone.with_suffix(".log")
     as_printed = f"""
@@ -277,4 +277,4 @@ def test_the_main_page_serves_with_uv(clone: Path, home: Path) -> None:
     environment["PATH"] = f"{uv / 'bin'}{os.pathsep}{environment['PATH']}"
     (install,) = re.findall(r"`(uv tool install .*?)`", (clone / "README.md").read_text("utf-8"))
     lock = f"{install}\n~/.local/bin/ticketing run orders/42 -- echo held"
-    assert run([commands_of_the_main_page()[2], lock], clone, environment).endswith("held\n")
+    assert run([commands_of_the_main_page()[-1], lock], clone, environment).endswith("held\n")
