@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 CASE_SECONDS = 60.0
-REPEAT_COUNT_MAX = 100_000
 
 _ID = re.compile(r"[a-z0-9][a-z0-9-]*")
 _VARIABLE = re.compile(r"[a-z_][a-z0-9_]*")
