@@ -21,7 +21,7 @@ FIXED = 208
 Together, they are known to trigger every event in `runs.RARE`.
 """
 DRAWN = 52
-"""The number of further default seeds, which are derived from a hash of the source code."""
+"""The number of further default seeds, which are derived from a hash of the Python server."""
 _KEPT_PLAIN = (
     28535462,  # a member with the cluster id but no log never learned that the cluster exists
     2119455962,  # the same bug
@@ -55,9 +55,9 @@ def is_plain(seed: int) -> bool:
 
 
 def of_source() -> Iterator[int]:
-    """Yield seeds derived from a hash of the server's source code.
+    """Yield seeds derived from a hash of the Python server's source code.
 
-    Every code change therefore produces new seeds.
+    A change to that code produces new seeds. A change to the Rust code alone doesn't.
     """
     digest = blake2b()
     folder = Path(ticketing_server.__file__).parent
