@@ -1,15 +1,14 @@
-//! Tests the client's parser and the general-purpose codec against all of the spec's golden
-//! vectors.
+//! Tests the client's encoders, parsers and hashes against the spec's golden vectors.
 
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
-use ticketing::wire::constants_gen::FINGERPRINT_BYTES;
+use ticketing::wire::constants_gen::CLIENT_MAC_BYTES;
 use ticketing::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
 use ticketing::wire::replies::{
     check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, Reply,
 };
-use ticketing_codec::{decode, encode, Fields, Sender, Value};
+use ticketing::wire::{malformed, requests, Malformed};
 
 /// One test vector, as an ordered list of field names and values.
 type Stanza = Vec<(String, String)>;
@@ -60,114 +59,111 @@ fn bytes(text: &str) -> Vec<u8> {
     from_hex(text.strip_prefix("x:").expect("bytes begin with x:"))
 }
 
-fn field(name: &str, text: &str) -> Value {
-    if name == "keys" {
-        Value::Keys(text.split(',').map(bytes).collect())
-    } else if text.starts_with("x:") {
-        Value::Bytes(bytes(text))
-    } else {
-        Value::Number(text.parse().expect("a number"))
-    }
+fn number(stanza: &Stanza, name: &str) -> u64 {
+    value(stanza, name).parse().expect("a number")
 }
 
-fn fields(stanza: &Stanza) -> Vec<(&str, Value)> {
-    let own = stanza
-        .iter()
-        .filter(|(name, _)| !OWN_KEYS.contains(&name.as_str()));
-    own.map(|(name, text)| (name.as_str(), field(name, text)))
-        .collect()
-}
-
-fn sender(stanza: &Stanza) -> Sender {
-    if value(stanza, "dir") == "client" {
-        Sender::Client
-    } else {
-        Sender::Server
-    }
+/// Returns the hello frame for a vector, and the position of its MAC.
+fn hello(stanza: &Stanza, secret: &[u8], greeting: &[u8]) -> (Vec<u8>, Range<usize>) {
+    let hello = Hello {
+        version: number(stanza, "version") as u8,
+        client_id: number(stanza, "client_id"),
+        connection: number(stanza, "connection") as u32,
+        client_nonce: &bytes(value(stanza, "client_nonce")),
+        label: &bytes(value(stanza, "label")),
+    };
+    let frame = hello.frame(secret, greeting);
+    let end = frame.len() - hello.label.len();
+    (frame, end - CLIENT_MAC_BYTES..end)
 }
 
 #[test]
-fn frames_are_encoded_and_decoded() {
-    for file in ["v5-client.vec", "v5-server.vec"] {
-        for stanza in stanzas(file) {
-            let (id, wire) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")));
-            let wanted = fields(&stanza);
-            let (name, got) =
-                decode(sender(&stanza), &wire).unwrap_or_else(|error| panic!("{id}: {error}"));
-            assert_eq!(name, value(&stanza, "frame"), "{id}");
-            assert_eq!(got, wanted, "{id}");
-            if !value(&stanza, "flags").contains("tolerated") {
-                let encoded = encode(sender(&stanza), name, &wanted)
-                    .unwrap_or_else(|error| panic!("{id}: {error}"));
-                assert_eq!(encoded, wire, "{id}");
+fn requests_are_encoded() {
+    for stanza in stanzas("v5-client.vec") {
+        let long = |name: &str| number(&stanza, name);
+        let id = || long("request_id");
+        let (wait, lease) = (|| long("wait_ms") as u32, || long("lease_ms") as u32);
+        let key = || bytes(value(&stanza, "key"));
+        let frame = match value(&stanza, "frame") {
+            "hello" => {
+                // The client computes the MAC itself, but these vectors have an arbitrary one.
+                let (mut frame, mac) = hello(&stanza, b"", b"");
+                frame.splice(mac, bytes(value(&stanza, "mac")));
+                frame
             }
-            if sender(&stanza) == Sender::Server {
-                assert_eq!(frame_size(&wire), Ok(Some(wire.len())), "{id}");
-                check_reply(id, &Reply::parse(&wire), &got);
+            "acquire" => requests::acquire(id(), wait(), lease(), &key()),
+            "acquire_limited" => {
+                requests::acquire_limited(id(), wait(), lease(), long("limit") as u16, &key())
             }
-        }
-    }
-}
-
-/// Checks that the client's parser produces the same values as the codec.
-fn check_reply(id: &str, reply: &Reply<'_>, fields: &Fields) {
-    for (name, value) in fields {
-        let same = match (*name, value) {
-            ("request_id" | "echo", Value::Number(number)) => reply.id == *number,
-            ("token", Value::Number(number)) => reply.token == *number,
-            ("waited_ms" | "lease_ms" | "paused_ms", Value::Number(number)) => {
-                u64::from(reply.ms) == *number
+            "acquire_set" => {
+                let keys: Vec<_> = value(&stanza, "keys").split(',').map(bytes).collect();
+                requests::acquire_set(id(), wait(), lease(), &keys)
             }
-            ("code" | "reason" | "role", Value::Number(number)) => u64::from(reply.code) == *number,
-            ("holders", Value::Number(number)) => u64::from(reply.holders) == *number,
-            ("waiters", Value::Number(number)) => u64::from(reply.waiters) == *number,
-            ("keepalive_s", Value::Number(number)) => u64::from(reply.keepalive_s) == *number,
-            ("fingerprint", Value::Bytes(bytes)) => reply.fingerprint == bytes,
-            ("proof", Value::Bytes(bytes)) => reply.proof == bytes,
-            ("leader" | "text" | "oldest", Value::Bytes(bytes)) => reply.tail == bytes,
-            _ => panic!("{id}: {name} is not known here"),
+            "inspect" => requests::inspect(id(), &key()),
+            "release" => requests::release(id(), long("token"), &key()),
+            "extend" => requests::extend(id(), long("token"), lease(), &key()),
+            "cancel" => requests::cancel(id(), long("acquire_id"), &key()),
+            "ping" => requests::ping(long("echo")),
+            other => panic!("the frame {other} is not known here"),
         };
-        assert!(same, "{id}: {name} is {value:?}, read as {reply:?}");
+        assert_eq!(
+            frame,
+            from_hex(value(&stanza, "wire")),
+            "{}",
+            value(&stanza, "id")
+        );
+    }
+}
+
+/// Parses one whole frame, and checks its values as the core does.
+fn read(wire: &[u8]) -> Result<Reply<'_>, Malformed> {
+    if frame_size(wire)? != Some(wire.len()) {
+        return Err(malformed("stream", "not one whole frame"));
+    }
+    let reply = Reply::parse(wire);
+    match reply.op {
+        b'W' => check_welcome(reply.code, reply.keepalive_s)?,
+        b'D' => check_drop_reason(reply.code)?,
+        b'E' => check_error_code(reply.code)?,
+        b'Q' => drop(parse_holders(reply.tail)?),
+        _ => {}
+    }
+    Ok(reply)
+}
+
+#[test]
+fn replies_are_decoded() {
+    for stanza in stanzas("v5-server.vec") {
+        let (id, wire) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")));
+        let reply = read(&wire).unwrap_or_else(|error| panic!("{id}: {error}"));
+        assert_eq!(reply.op, wire[0], "{id}");
+        for (name, text) in &stanza {
+            let is = |got: u64| got == number(&stanza, name);
+            let same = match name.as_str() {
+                "request_id" | "echo" => is(reply.id),
+                "token" => is(reply.token),
+                "waited_ms" | "lease_ms" | "paused_ms" => is(reply.ms.into()),
+                "code" | "reason" | "role" => is(reply.code.into()),
+                "holders" => is(reply.holders.into()),
+                "waiters" => is(reply.waiters.into()),
+                "keepalive_s" => is(reply.keepalive_s.into()),
+                "fingerprint" => reply.fingerprint == bytes(text),
+                "proof" => reply.proof == bytes(text),
+                "leader" | "text" | "oldest" => reply.tail == bytes(text),
+                other if OWN_KEYS.contains(&other) => continue,
+                other => panic!("{id}: {other} is not known here"),
+            };
+            assert!(same, "{id}: {name} is {text}, read as {reply:?}");
+        }
     }
 }
 
 #[test]
-fn malformed_frames_are_refused() {
-    for file in ["v5-client-malformed.vec", "v5-server-malformed.vec"] {
-        for stanza in stanzas(file) {
-            let (id, wire, layer) = (
-                value(&stanza, "id"),
-                from_hex(value(&stanza, "wire")),
-                value(&stanza, "layer"),
-            );
-            let error = decode(sender(&stanza), &wire).err();
-            assert_eq!(
-                error.as_ref().map(|error| error.layer),
-                Some(layer),
-                "{id}: {error:?}"
-            );
-            if sender(&stanza) == Sender::Server && layer != "stream" {
-                assert!(!reader_takes(&wire), "{id}: the client's reader takes it");
-            }
-        }
-    }
-}
-
-/// Returns whether the client's parser accepts a frame.
-fn reader_takes(wire: &[u8]) -> bool {
-    match frame_size(wire) {
-        Err(_) => false,
-        Ok(size) => {
-            let size = size.expect("a whole header");
-            let reply = Reply::parse(&wire[..size]);
-            match reply.op {
-                b'W' => check_welcome(reply.code, reply.keepalive_s).is_ok(),
-                b'D' => check_drop_reason(reply.code).is_ok(),
-                b'E' => check_error_code(reply.code).is_ok(),
-                b'Q' => parse_holders(reply.tail).is_ok(),
-                _ => true,
-            }
-        }
+fn malformed_replies_are_refused() {
+    for stanza in stanzas("v5-server-malformed.vec") {
+        let (id, wire) = (value(&stanza, "id"), from_hex(value(&stanza, "wire")));
+        let layer = read(&wire).map_err(|error| error.layer);
+        assert_eq!(layer, Err(value(&stanza, "layer")), "{id}");
     }
 }
 
@@ -195,18 +191,13 @@ fn hashes_match_the_vectors() {
     let mut seen = BTreeMap::new();
     for stanza in stanzas("v5-hashes.vec") {
         let data = |name: &str| bytes(value(&stanza, name));
-        let number = |name: &str| value(&stanza, name).parse::<u64>().expect("a number");
+        let number = |name: &str| number(&stanza, name);
         let hash = value(&stanza, "hash");
         let result: Vec<u8> = match hash {
-            "client_mac" => Hello {
-                version: number("version") as u8,
-                client_id: number("client_id"),
-                connection: number("connection") as u32,
-                client_nonce: &data("client_nonce"),
-                label: &data("label"),
+            "client_mac" => {
+                let (frame, mac) = hello(&stanza, &data("secret"), &data("greeting"));
+                frame[mac].to_vec()
             }
-            .mac(&data("secret"), &data("greeting"))
-            .into(),
             "proof" => Welcome {
                 role: number("role") as u8,
                 keepalive_s: number("keepalive_s") as u16,
@@ -216,10 +207,7 @@ fn hashes_match_the_vectors() {
             .proof(&data("secret"), &data("greeting"), &data("client_nonce"))
             .into(),
             "client_nonce" => client_nonce(&data("seed"), number("connection")).into(),
-            "fingerprint" => {
-                Sha256::digest([&b"ticketing/cluster"[..], &data("cluster_id")].concat()).to_vec()
-            }
-            "fingerprint_standalone" => vec![0; FINGERPRINT_BYTES],
+            "fingerprint" | "fingerprint_standalone" => continue, // Clients only compare them.
             other => panic!("the hash {other} is not known here"),
         };
         assert_eq!(
@@ -230,5 +218,5 @@ fn hashes_match_the_vectors() {
         );
         *seen.entry(hash.to_owned()).or_insert(0) += 1;
     }
-    assert_eq!(seen.len(), 5, "{seen:?}");
+    assert_eq!(seen.len(), 3, "{seen:?}");
 }

@@ -14,7 +14,7 @@ use ticketing::wire::Malformed;
 use ticketing::{blocking, Client, Error, Holder, Kind, Lost, Ticket, TicketRef};
 
 const FEATURES: &str =
-    "async,sync,codec_both,detach,async:cancel,async:cancel_after,scope,async:scope_cancel,background,\
+    "async,sync,detach,async:cancel,async:cancel_after,scope,async:scope_cancel,background,\
                         renewal,events,forget,slow_hook,tls,mtls,unix,ipv6,fractional,contend";
 const ACQUIRING: &str =
     "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text";

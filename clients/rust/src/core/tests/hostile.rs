@@ -156,25 +156,23 @@ fn hostile_bytes_end_the_connection_and_nothing_else() {
         rig.written();
         for _ in 0..8 {
             let mut data: Vec<u8> = match draw(4) {
-                0 => encode(
-                    Sender::Server,
+                0 => reply_frame(
                     "granted",
                     &[
-                        ("request_id", Field::Number(draw(4) as u64)),
-                        ("token", Field::Number(draw(12) as u64)),
-                        ("waited_ms", Field::Number(draw(100_000) as u64)),
+                        ("request_id", draw(4) as u64),
+                        ("token", draw(12) as u64),
+                        ("waited_ms", draw(100_000) as u64),
                     ],
-                )
-                .expect("a frame"),
-                1 => encode(
-                    Sender::Server,
+                    b"",
+                ),
+                1 => reply_frame(
                     "extended",
                     &[
-                        ("request_id", Field::Number(draw(4) as u64)),
-                        ("lease_ms", Field::Number(draw(100_000) as u64)),
+                        ("request_id", draw(4) as u64),
+                        ("lease_ms", draw(100_000) as u64),
                     ],
-                )
-                .expect("a frame"),
+                    b"",
+                ),
                 2 => {
                     let mut frame = holders_frame(2, &vec![(3, "café;c/1".as_bytes()); draw(18)]);
                     let at = draw(frame.len());

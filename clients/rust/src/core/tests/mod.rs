@@ -4,6 +4,7 @@ mod connecting;
 mod hostile;
 mod leaving;
 mod scouting;
+mod server_side;
 mod sharing;
 mod stalls;
 mod tickets;
@@ -16,9 +17,9 @@ use super::urls::{Endpoint, Target};
 use super::{Command, Core, Settings};
 use crate::errors::{Error, Kind, LostReason};
 use crate::wire::handshake::{client_nonce, Welcome};
+use server_side::{describe_request, reply_frame};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use ticketing_codec::{decode, encode, Sender, Value as Field};
 
 const SECRET: &[u8] = b"secret";
 
@@ -159,40 +160,19 @@ impl Rig {
         let mut frames = Vec::new();
         while !rest.is_empty() {
             let size = 3 + usize::from(rest[1]) * 256 + usize::from(rest[2]);
-            let (name, fields) = decode(Sender::Client, &rest[..size]).expect("a legal frame");
-            let mut text = name.to_owned();
-            for (name, value) in fields {
-                match value {
-                    Field::Number(number) => text += &format!(" {name}={number}"),
-                    Field::Bytes(bytes) if name == "key" => {
-                        text += &format!(" {}", bytes.escape_ascii())
-                    }
-                    Field::Bytes(_) | Field::Keys(_) => {}
-                }
-            }
-            frames.push(text);
+            frames.push(describe_request(&rest[..size]));
             rest = &rest[size..];
         }
         frames
     }
 
     fn reply(&mut self, name: &str, fields: &[(&str, u64)]) {
-        let fields: Vec<(&str, Field)> = fields
-            .iter()
-            .map(|(name, value)| (*name, Field::Number(*value)))
-            .collect();
-        let frame = encode(Sender::Server, name, &fields).expect("a legal frame");
-        self.receive(&frame);
+        self.receive(&reply_frame(name, fields, b""));
     }
 
     fn refuse(&mut self, request_id: u64, code: u64) {
-        let fields = [
-            ("request_id", Field::Number(request_id)),
-            ("code", Field::Number(code)),
-            ("text", Field::Bytes(b"why".to_vec())),
-        ];
-        let frame = encode(Sender::Server, "error", &fields).expect("a legal frame");
-        self.receive(&frame);
+        let fields = [("request_id", request_id), ("code", code)];
+        self.receive(&reply_frame("error", &fields, b"why"));
     }
 
     fn receive(&mut self, data: &[u8]) {
@@ -229,15 +209,9 @@ impl Rig {
         };
         let nonce = client_nonce(&self.core.settings.seed, u64::from(self.core.link.hellos));
         let proof = welcome.proof(SECRET, &greeting, &nonce);
-        let fields = [
-            ("role", Field::Number(u64::from(role))),
-            ("keepalive_s", Field::Number(5)),
-            ("fingerprint", Field::Bytes(vec![self.service; 32])),
-            ("proof", Field::Bytes(proof.to_vec())),
-            ("leader", Field::Bytes(leader.to_vec())),
-        ];
-        let frame = encode(Sender::Server, "welcome", &fields).expect("a legal frame");
-        for byte in frame {
+        let fields = [("role", u64::from(role)), ("keepalive_s", 5)];
+        let tail = [welcome.fingerprint, &proof, leader].concat();
+        for byte in reply_frame("welcome", &fields, &tail) {
             self.receive(&[byte]); // The stream may be split anywhere.
         }
     }

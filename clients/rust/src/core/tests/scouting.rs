@@ -74,7 +74,7 @@ fn a_scout_tries_the_addresses_of_the_only_name_and_ends_when_the_leader_speaks(
     rig.slot = Some(1);
     rig.greet();
     assert_eq!(rig.scout_hellos, 1);
-    let pong = encode(Sender::Server, "ping", &[("echo", Field::Number(0))]).unwrap();
+    let pong = reply_frame("ping", &[("echo", 0)], b"");
     rig.enter(|core, now| core.receive(1, &pong, now));
     rig.pass(4_999);
     assert_eq!(
