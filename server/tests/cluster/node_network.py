@@ -1,4 +1,4 @@
-"""An in-memory cluster whose nodes, disks, network and clients are driven by tests."""
+"""An in-memory cluster of Python or Rust nodes, whose disks, network and clients tests drive."""
 
 from __future__ import annotations
 
@@ -22,6 +22,8 @@ from ticketing_server.raft.state import Restored
 from ticketing_server.raft.succession import NO_SUCCESSION, Succession
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.python.table import PythonTable
+from ticketing_sim.program import Program
+from ticketing_sim.python_node import PYTHON
 from ticketing_spec.codec import client_nonce, encode, mac
 
 from tests.dispatcher.dispatcher_driver import SECRET, SPEC, Frame, Named, Peered
@@ -117,33 +119,49 @@ class Host:
         """Start the node from its on-disk state."""
         network = self.network
         self.starts += 1
-        self.node = ClusterNode(
-            NodeSettings(
-                slot=self.slot,
-                slots=network.size,
-                node_id=self.node_id,
-                cluster_id=b"",
-                is_durable_alone=network.size == 1,
-                addresses=network.addresses,
-                failover_grace_ms=5000,
-                table_version=1 if self.slot in network.old else TABLE_VERSION,
-            ),
-            self.disk.restored(),
-            self.disk.file,
-            random_numbers(self.node_id * 1000 + self.starts),
-            lambda: WALL_MS,
-            {3: SessionV3, 4: Session},
-            network.now,
-            policy=network.policy,
-            table_type=TABLES[(self.slot + self.starts) % len(TABLES)],
+        settings = NodeSettings(
+            slot=self.slot,
+            slots=network.size,
+            node_id=self.node_id,
+            cluster_id=b"",
+            is_durable_alone=network.size == 1,
+            addresses=network.addresses,
+            failover_grace_ms=5000,
+            table_version=1 if self.slot in network.old else TABLE_VERSION,
         )
+        entropy = random_numbers(self.node_id * 1000 + self.starts)
+        if network.node_kind is PYTHON:
+            self.node = ClusterNode(
+                settings,
+                self.disk.restored(),
+                self.disk.file,
+                entropy,
+                lambda: WALL_MS,
+                {3: SessionV3, 4: Session},
+                network.now,
+                policy=network.policy,
+                table_type=TABLES[(self.slot + self.starts) % len(TABLES)],
+            )
+            self.interpreter = Interpreter(self)
+        else:
+            from tests.cluster.rust_adapter import RustInterpreter, RustNode
+
+            self.node = RustNode.start(self, settings, entropy)
+            self.interpreter = RustInterpreter(self, WALL_MS)
         self.node.serving.configure(network.limits, (Named("test", SECRET),), network.now)
         self.unsynced.clear()
-        self.interpreter = Interpreter(self)
         self.clients = {}
 
     def hello(self) -> PeerHello:
         return self.node.hello()
+
+    @property
+    def is_copying(self) -> bool:
+        """Whether the node is copying its table into a snapshot, which takes several turns."""
+        if self.network.node_kind is PYTHON:
+            return self.node._snapshots.is_copying
+        is_replaying = any(host is self for host, _ in self.network.making)
+        return self.node.is_making_snapshot and not is_replaying
 
     def followers(self) -> list[Host]:
         return [host for host in self.network.hosts if host is not self]
@@ -256,7 +274,8 @@ class Host:
         number = done[-1][0].number
         self.node.synced(number, self.network.now)
         self.interpreter.synced(number)
-        assert self.unsynced or not self.interpreter._waiting
+        if self.network.node_kind is PYTHON:
+            assert self.unsynced or not self.interpreter._waiting
         self.turn()
 
     def snapshot_made(self, index: int) -> None:
@@ -280,11 +299,13 @@ class Network:
 
     def __init__(
         self,
+        node_kind: Program,
         size: int,
         limits: Limits | None = None,
         policy: SnapshotPolicy | None = None,
         old: Iterable[int] = (),
     ) -> None:
+        self.node_kind = node_kind
         self.size = size
         self.old = set(old)
         """The slot numbers of nodes that support only table version 1 from their next start."""
@@ -412,7 +433,7 @@ class Network:
                     or host.deadline > self.now
                     or (host.unsynced or self.messages or self.syncing)
                     or host.node.replica.index > before
-                    or host.node._snapshots.is_copying
+                    or host.is_copying
                 ), "a node asks to be called again at once for nothing"
             return bool(due)
         return True
@@ -458,13 +479,14 @@ class Network:
 
 
 def founded(
+    node_kind: Program,
     size: int = 3,
     limits: Limits | None = None,
     policy: SnapshotPolicy | None = None,
     old: Iterable[int] = (),
 ) -> Network:
     """Return a cluster that has elected a leader and then run for several seconds."""
-    network = Network(size, limits, policy, old)
+    network = Network(node_kind, size, limits, policy, old)
     network.connect()
     network.run(2 * SECOND)
     network.connect()
@@ -472,9 +494,11 @@ def founded(
     return network
 
 
-def durable_server(policy: SnapshotPolicy | None = None) -> tuple[Network, Host]:
+def durable_server(
+    node_kind: Program, policy: SnapshotPolicy | None = None
+) -> tuple[Network, Host]:
     """Return a cluster of one that has just begun its first term, and its host."""
-    network = Network(size=1, policy=policy)
+    network = Network(node_kind, size=1, policy=policy)
     network.connect()
     network.settle()
     return network, network.hosts[0]

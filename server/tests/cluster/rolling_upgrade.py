@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ticketing_sim.program import Program
+
 from tests.cluster.node_network import SECOND, Host, Network, founded
 
 
@@ -13,9 +15,9 @@ def restart(network: Network, host: Host, *, is_old: bool = False) -> None:
     network.start(host)
 
 
-def all_but_one_upgraded() -> tuple[Network, Host]:
+def all_but_one_upgraded(node_kind: Program) -> tuple[Network, Host]:
     """Return a cluster with an upgraded leader, and its only old node."""
-    network = founded(old=(0, 1, 2))
+    network = founded(node_kind, old=(0, 1, 2))
     for host in network.hosts[:2]:
         restart(network, host)
         network.run(3 * SECOND)

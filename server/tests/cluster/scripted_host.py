@@ -1,7 +1,4 @@
-"""Runs the Python node or the Rust node on a store in memory, while a test plays its peers.
-
-Unlike `node_network`, this module needs only `ticketing_sim.node_view.Node`, which both implement.
-"""
+"""Runs the Python node or the Rust node on a store in memory, while a test plays its peers."""
 
 from __future__ import annotations
 

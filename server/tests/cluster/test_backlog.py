@@ -5,16 +5,21 @@ from __future__ import annotations
 import pytest
 from ticketing_server.cluster import backlog
 from ticketing_server.raft.timing import Windows
+from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
+from tests.cluster.marks import patches_the_server
 from tests.cluster.node_network import MS, SECOND, founded
 from tests.dispatcher.dispatcher_driver import SPEC
+
+pytestmark = patches_the_server
 
 LIMIT = 20_000
 WINDOW = 10_000
 
 
 def test_a_slow_followers_backlog_is_bounded_and_it_catches_up(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A follower with too much to apply stops acknowledging, or it would run out of memory."""
@@ -22,7 +27,7 @@ def test_a_slow_followers_backlog_is_bounded_and_it_catches_up(
     monkeypatch.setattr(
         "ticketing_server.raft.core.Windows", lambda: Windows(append_bytes=2_000, bytes=WINDOW)
     )
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     slow, term = leader.followers()[0], leader.node.raft.term
     peered, _ = leader.welcome()

@@ -8,8 +8,11 @@ from statistics import mean
 
 import pytest
 from ticketing_server.cluster import callers
+from ticketing_sim.program import Program
+from ticketing_sim.python_node import PYTHON
 from ticketing_spec.codec import encode
 
+from tests.cluster.marks import patches_the_server
 from tests.cluster.node_network import MS, SECOND, Network
 from tests.dispatcher.dispatcher_driver import SPEC
 
@@ -20,8 +23,8 @@ US = 1_000
 class Load:
     """Sends requests to a durable server, and records how long each waits for its reply."""
 
-    def __init__(self, clients: int) -> None:
-        self.network = Network(size=1)
+    def __init__(self, node_kind: Program, clients: int) -> None:
+        self.network = Network(node_kind, size=1)
         self.network.connect()
         self.network.run(6 * SECOND)
         self.host = self.network.hosts[0]
@@ -65,8 +68,8 @@ class Load:
         self.host.feed(self.clients[client], encode(SPEC, "client", "acquire", fields))
 
 
-def closed_loop_load(clients: int) -> Load:
-    load = Load(clients)
+def closed_loop_load(node_kind: Program, clients: int) -> Load:
+    load = Load(node_kind, clients)
     for client in range(clients):
         load.send(client, client * 300 * US)
     load.run(30 * clients, think_times(clients))
@@ -78,15 +81,18 @@ def think_times(clients: int) -> list[int]:
 
 
 @pytest.mark.parametrize("clients", [1, 2, 8, 32])
-def test_callers_that_come_back_at_once_wait_for_one_sync(clients: int) -> None:
+def test_callers_that_come_back_at_once_wait_for_one_sync(node_kind: Program, clients: int) -> None:
     """Their requests share one entry. In two groups, each would also wait for the other's sync."""
-    waits = closed_loop_load(clients).run(10 * clients, think_times(clients))
+    waits = closed_loop_load(node_kind, clients).run(10 * clients, think_times(clients))
     assert max(waits) <= SYNC_NS + max(think_times(clients)) - min(think_times(clients))
 
 
-def test_requests_that_arrive_at_random_are_not_delayed(monkeypatch: pytest.MonkeyPatch) -> None:
+@patches_the_server
+def test_requests_that_arrive_at_random_are_not_delayed(
+    node_kind: Program, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def mean_wait_ns() -> float:
-        load, random, at_ns = Load(16), Random(1), 0
+        load, random, at_ns = Load(node_kind, 16), Random(1), 0
         for _ in range(300):
             at_ns += int(random.expovariate(500) * SECOND)
             load.send(random.randrange(16), at_ns)
@@ -97,17 +103,18 @@ def test_requests_that_arrive_at_random_are_not_delayed(monkeypatch: pytest.Monk
     assert with_waiting == mean_wait_ns()
 
 
-def test_a_caller_that_stays_away_delays_the_others_once_and_briefly() -> None:
-    load = closed_loop_load(4)
+def test_a_caller_that_stays_away_delays_the_others_once_and_briefly(node_kind: Program) -> None:
+    load = closed_loop_load(node_kind, 4)
     think_ns = [*think_times(3), 60 * SECOND]
     waits = load.run(30, think_ns)
     assert SYNC_NS + 100 * US < max(waits) < 2 * SYNC_NS
     assert max(waits[-15:]) < SYNC_NS + 100 * US
 
 
-def test_the_server_stops_waiting_for_callers_that_have_become_slow() -> None:
-    load = closed_loop_load(2)
+def test_the_server_stops_waiting_for_callers_that_have_become_slow(node_kind: Program) -> None:
+    load = closed_loop_load(node_kind, 2)
     think_ns = [10 * SYNC_NS, 13 * SYNC_NS]
     load.run(30, think_ns)
     assert min(load.run(20, think_ns)) == SYNC_NS
-    assert not load.host.node._callers.are_closed_loop
+    if node_kind is PYTHON:
+        assert not load.host.node._callers.are_closed_loop

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from ticketing_server.protocol import constants_gen as c
+from ticketing_sim.program import Program
+from ticketing_sim.python_node import PYTHON
 
 from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded, granted
 from tests.dispatcher.dispatcher_driver import Peered
 
 
-def test_a_new_cluster_elects_a_leader_that_grants_while_followers_redirect() -> None:
-    network = founded()
+def test_a_new_cluster_elects_a_leader_that_grants_while_followers_redirect(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     peered, welcome = leader.welcome(client=7)
     assert welcome["role"] == c.ROLE_LEADER
@@ -38,9 +42,9 @@ def acquire(host: Host, peered: Peered, request_id: int, key: bytes = b"k", **fi
     host.request(peered, "acquire", request_id=request_id, key=key, **asked)
 
 
-def test_a_node_refuses_requests_until_its_cluster_is_founded() -> None:
+def test_a_node_refuses_requests_until_its_cluster_is_founded(node_kind: Program) -> None:
     """REQ-LEAD-FOLLOWER, REQ-LEAD-NOTIFY: the node names the leader as soon as there is one."""
-    network = Network(size=3)
+    network = Network(node_kind, size=3)
     host = network.hosts[1]
     peered, welcome = host.welcome(client=1)
     assert (welcome["role"], welcome["leader"]) == (c.ROLE_UNKNOWN, b"")
@@ -61,9 +65,11 @@ def test_a_node_refuses_requests_until_its_cluster_is_founded() -> None:
     assert peered.close == "no"
 
 
-def test_a_connection_to_a_follower_stays_refused_after_that_node_is_elected() -> None:
+def test_a_connection_to_a_follower_stays_refused_after_that_node_is_elected(
+    node_kind: Program,
+) -> None:
     """REQ-LEAD-FOLLOWER: otherwise, a later request could overtake one that was refused."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     target = old.followers()[0]
     peered, welcome = target.welcome(client=1)
@@ -83,15 +89,15 @@ def test_a_connection_to_a_follower_stays_refused_after_that_node_is_elected() -
     granted(again.take())
 
 
-def test_a_transfer_sends_clients_to_the_new_leader() -> None:
+def test_a_transfer_sends_clients_to_the_new_leader(node_kind: Program) -> None:
     """REQ-LEAD-CHANGE: the old leader sends a `leader` frame, and answers nothing after it."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     peered, _ = old.welcome(client=1)
     other, _ = old.welcome(client=2)
     assert old.node.transfer(None, network.now)
-    assert not old.node.serving.reads_clients
     old.turn()
+    assert not old.node.serving.reads_clients
     network.settle()
     acquire(old, peered, request_id=1)
     network.run(500 * MS)
@@ -107,9 +113,9 @@ def test_a_transfer_sends_clients_to_the_new_leader() -> None:
     assert "leader_changed" in old.events
 
 
-def test_an_isolated_leader_answers_nothing_and_steps_down() -> None:
+def test_an_isolated_leader_answers_nothing_and_steps_down(node_kind: Program) -> None:
     """REQ-LEAD-MAJORITY: otherwise, it could grant a key that the new leader grants too."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     peered, _ = old.welcome(client=1)
     network.isolate(old, is_noticed=False)
@@ -131,13 +137,13 @@ def test_an_isolated_leader_answers_nothing_and_steps_down() -> None:
     network.run(SECOND)
     assert late.take() == [("leader", {"leader": network.addresses[new.slot]})]
     network.assert_replicas_agree()
-    (ticket,), _ = new.node.serving.overview(10)
-    assert ticket.token == token
+    table = new.node.table
+    assert (table.counts().tickets, table.tokens([b"k"])) == (1, {b"k": token})
 
 
-def test_a_follower_does_not_send_clients_to_a_disconnected_leader() -> None:
+def test_a_follower_does_not_send_clients_to_a_disconnected_leader(node_kind: Program) -> None:
     """REQ-LEAD-NOTIFY: the client learns of the next leader, instead of dialling a dead one."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     follower = old.followers()[0]
     network.crash(old)
@@ -147,9 +153,9 @@ def test_a_follower_does_not_send_clients_to_a_disconnected_leader() -> None:
     assert peered.take() == [("leader", {"leader": network.addresses[network.leader().slot]})]
 
 
-def test_a_failover_keeps_the_queue() -> None:
+def test_a_failover_keeps_the_queue(node_kind: Program) -> None:
     """REQ-LEAD-QUEUE, REQ-HELDBACK-PLACE: the first waiter to reconnect can't jump the queue."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     clients = [old.welcome(client=client)[0] for client in (1, 2, 3)]
     for peered in clients:
@@ -168,7 +174,7 @@ def test_a_failover_keeps_the_queue() -> None:
     # The second waiter keeps its place ahead of the third, but isn't granted the key until its
     # client resends the request.
     assert third.take() == []
-    assert new.node.serving.counters().waiters_held_back == 1
+    assert new.node.table.counts().held_back == 1
     second, _ = new.welcome(client=2, connection=2)
     acquire(new, second, request_id=1, wait_ms=FOREVER)
     network.settle()
@@ -177,9 +183,11 @@ def test_a_failover_keeps_the_queue() -> None:
     assert third.take() == []
 
 
-def test_a_waiter_that_does_not_reconnect_is_skipped_after_the_failover_grace() -> None:
+def test_a_waiter_that_does_not_reconnect_is_skipped_after_the_failover_grace(
+    node_kind: Program,
+) -> None:
     """REQ-HELDBACK-GRACE: otherwise, a dead client would block everyone behind it."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     clients = [old.welcome(client=client)[0] for client in (1, 2)]
     for peered in clients:
@@ -196,9 +204,9 @@ def test_a_waiter_that_does_not_reconnect_is_skipped_after_the_failover_grace() 
     granted(third.take())
 
 
-def test_a_takeover_detaches_the_old_connections_waiter() -> None:
+def test_a_takeover_detaches_the_old_connections_waiter(node_kind: Program) -> None:
     """REQ-TAKEOVER-DETACH: the waiter gets no grant until the new connection repeats it."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     holder, _ = leader.welcome(client=9)
     acquire(leader, holder, request_id=1)
@@ -220,8 +228,8 @@ def test_a_takeover_detaches_the_old_connections_waiter() -> None:
     granted(new.take())
 
 
-def test_every_node_reports_the_same_leader_members_and_cluster_id() -> None:
-    network = founded()
+def test_every_node_reports_the_same_leader_members_and_cluster_id(node_kind: Program) -> None:
+    network = founded(node_kind)
     for host in network.hosts:
         status = host.node.cluster_status()
         leader = network.leader()
@@ -233,17 +241,17 @@ def test_every_node_reports_the_same_leader_members_and_cluster_id() -> None:
         assert status.cluster_id == network.hosts[0].node.cluster_id != b""
 
 
-def test_an_idle_cluster_writes_nothing() -> None:
-    network = founded()
+def test_an_idle_cluster_writes_nothing(node_kind: Program) -> None:
+    network = founded(node_kind)
     network.run(30 * SECOND)
     saves = [host.disk.saves for host in network.hosts]
     network.run(60 * SECOND)
     assert [host.disk.saves for host in network.hosts] == saves
 
 
-def test_the_leader_logs_the_time_every_second_while_a_lease_runs() -> None:
+def test_the_leader_logs_the_time_every_second_while_a_lease_runs(node_kind: Program) -> None:
     """Time comes from the log, so a failover would otherwise prolong the lease by the idle time."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
     acquire(leader, peered, request_id=1, lease_ms=60_000)
@@ -256,9 +264,9 @@ def test_the_leader_logs_the_time_every_second_while_a_lease_runs() -> None:
     assert len(stamps) <= 2
 
 
-def test_a_forced_release_goes_through_the_log() -> None:
+def test_a_forced_release_goes_through_the_log(node_kind: Program) -> None:
     """REQ-DROP-OPERATOR: a release on only one node would be undone by a failover."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
     acquire(leader, peered, request_id=1)
@@ -268,7 +276,11 @@ def test_a_forced_release_goes_through_the_log() -> None:
     network.run(200 * MS)
     assert follower.node.table.tokens([b"k"])
     assert not follower.node.serving.force_release(b"k", token)
-    assert not leader.node.serving.force_release(b"k", token + 1)
+    # The Rust node leaves it to its caller to check the token, so it logs a release without effect.
+    assert leader.node.serving.force_release(b"k", token + 1) == (node_kind is not PYTHON)
+    leader.turn()
+    network.settle()
+    assert peered.take() == []
     assert leader.node.serving.force_release(b"k", token)
     leader.turn()
     network.settle()
@@ -279,9 +291,9 @@ def test_a_forced_release_goes_through_the_log() -> None:
     assert "force_released" not in follower.events
 
 
-def test_a_draining_follower_does_not_become_leader() -> None:
+def test_a_draining_follower_does_not_become_leader(node_kind: Program) -> None:
     """It is about to exit, so its election would cause a second failover."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     leaving, other = old.followers()
     leaving.node.serving.drain(network.now)
@@ -293,8 +305,8 @@ def test_a_draining_follower_does_not_become_leader() -> None:
     assert network.leader() is other
 
 
-def test_a_follower_logs_each_loss_return_and_change_of_its_leader_once() -> None:
-    network = founded()
+def test_a_follower_logs_each_loss_return_and_change_of_its_leader_once(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     follower = leader.followers()[0]
     term = leader.node.raft.term

@@ -12,8 +12,10 @@ from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION, Lim
 from ticketing_server.raft.messages import BATCH, NOOP, AppendReply, Entry
 from ticketing_server.table import batches
 from ticketing_server.table.link import Link
+from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import SECOND, TABLES, founded
 from tests.dispatcher.dispatcher_driver import SPEC
 
@@ -24,6 +26,7 @@ A node that worded a reply differently would differ from its older peers for goo
 """
 
 
+@starts_no_node
 def test_a_node_that_is_always_behind_compares_the_oldest_report() -> None:
     """FORMATS.md, "Comparing replicas": if newer reports replaced it, none would be compared."""
     comparisons, replica = Comparisons(), Replica()
@@ -35,6 +38,7 @@ def test_a_node_that_is_always_behind_compares_the_oldest_report() -> None:
     assert (comparisons.same, comparisons.different) == ({1: 3}, {2: 3})
 
 
+@starts_no_node
 def test_a_report_that_a_snapshot_has_passed_is_dropped() -> None:
     """Checksums of different entries always differ, so a comparison would be a false alarm."""
     comparisons, replica = Comparisons(), Replica()
@@ -44,9 +48,9 @@ def test_a_report_that_a_snapshot_has_passed_is_dropped() -> None:
     assert (comparisons.awaited, comparisons.same, comparisons.different) == ({}, {}, {})
 
 
-def test_a_report_is_dropped_when_its_peer_disconnects() -> None:
+def test_a_report_is_dropped_when_its_peer_disconnects(node_kind: Program) -> None:
     """Otherwise, the slot's next node would be blamed for the report."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     gone, connected = leader.followers()
     for peer in (gone, connected):
@@ -74,9 +78,11 @@ REPLIES = {
 
 
 @pytest.mark.parametrize("case", REPLIES.values(), ids=REPLIES)
-def test_a_leader_counts_an_accepted_index_beyond_its_log_as_a_difference(case: ReplyCase) -> None:
+def test_a_leader_counts_an_accepted_index_beyond_its_log_as_a_difference(
+    node_kind: Program, case: ReplyCase
+) -> None:
     """FORMATS.md, "Comparing replicas": such a reply proves that committed entries were lost."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     follower = leader.followers()[0]
     reply = AppendReply(
@@ -146,6 +152,7 @@ def every_reply(replica: Replica, version: int) -> list[bytes]:
     return [reply for _, reply in replies]
 
 
+@starts_no_node
 @pytest.mark.parametrize("table", TABLES)
 @pytest.mark.parametrize("version", range(1, TABLE_VERSION + 1))
 def test_the_replies_of_a_table_version_are_frozen(version: int, table: type) -> None:

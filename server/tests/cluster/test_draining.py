@@ -23,9 +23,11 @@ def line_up(network: Network) -> tuple[int, Peered]:
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_a_lease_that_ends_during_the_drain_is_handed_on_in_the_next_term(size: int) -> None:
+def test_a_lease_that_ends_during_the_drain_is_handed_on_in_the_next_term(
+    node_kind: Program, size: int
+) -> None:
     """A grant to the closed connection would block the key for a lease that nobody uses."""
-    network = founded(size)
+    network = founded(node_kind, size)
     host = network.leader()
     token, waiter = line_up(network)
     host.node.serving.drain(network.now)
@@ -48,8 +50,8 @@ def test_a_lease_that_ends_during_the_drain_is_handed_on_in_the_next_term(size: 
     assert newcomer.take() == []
 
 
-def test_a_full_disk_that_gets_space_during_the_drain_causes_no_grant() -> None:
-    network = founded(size=1)
+def test_a_full_disk_that_gets_space_during_the_drain_causes_no_grant(node_kind: Program) -> None:
+    network = founded(node_kind, size=1)
     host = network.leader()
     token, waiter = line_up(network)
     gone, _ = host.welcome(client=3)

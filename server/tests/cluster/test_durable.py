@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.messages import HardState
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import FOREVER, MS, SECOND, WALL_MS, Network, granted
 
 
-def test_a_durable_server_grants_after_the_sync_and_keeps_the_ticket_across_a_restart() -> None:
+def test_a_durable_server_grants_after_the_sync_and_keeps_the_ticket_across_a_restart(
+    node_kind: Program,
+) -> None:
     """REQ-DURABLE-KEEPS: a server that forgot a reported ticket would grant its key twice."""
-    network = Network(size=1)
+    network = Network(node_kind, size=1)
     (host,) = network.hosts
     network.settle()
     network.connect()
@@ -48,9 +51,11 @@ def test_a_durable_server_grants_after_the_sync_and_keeps_the_ticket_across_a_re
     assert granted(other.take()) > token
 
 
-def test_a_durable_server_starts_after_a_torn_first_write_that_kept_only_its_vote() -> None:
+def test_a_durable_server_starts_after_a_torn_first_write_that_kept_only_its_vote(
+    node_kind: Program,
+) -> None:
     """A node that has voted isn't empty, so it would otherwise never found its cluster of one."""
-    network = Network(size=1)
+    network = Network(node_kind, size=1)
     (host,) = network.hosts
     host.disk.hard_state = HardState(term=2, vote=host.node_id)
     host.begin()
@@ -59,8 +64,8 @@ def test_a_durable_server_starts_after_a_torn_first_write_that_kept_only_its_vot
     assert network.leader() is host
 
 
-def test_the_waiter_is_granted_exactly_when_the_lease_ends() -> None:
-    network = Network(size=1)
+def test_the_waiter_is_granted_exactly_when_the_lease_ends(node_kind: Program) -> None:
+    network = Network(node_kind, size=1)
     (host,) = network.hosts
     network.connect()
     network.run(6 * SECOND)
@@ -77,8 +82,8 @@ def test_the_waiter_is_granted_exactly_when_the_lease_ends() -> None:
     assert [name for name, _ in holder.take()] == ["dropped"]
 
 
-def test_an_idle_table_writes_nothing() -> None:
-    network = Network(size=1)
+def test_an_idle_table_writes_nothing(node_kind: Program) -> None:
+    network = Network(node_kind, size=1)
     (host,) = network.hosts
     network.connect()
     network.run(10 * SECOND)

@@ -12,6 +12,8 @@ from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, SessionV3
+from ticketing_sim.program import Program
+from ticketing_sim.python_node import PYTHON
 from ticketing_spec import load_spec
 from ticketing_spec.codec import client_nonce, encode, mac, split
 
@@ -26,9 +28,10 @@ SPEC_V3 = load_spec("version3")
 class BothModes:
     """Two dispatchers that receive the same input at the same times."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, node_kind: Program, seed: int) -> None:
         self.random = Random(seed)
-        self.network = Network(size=1, limits=LIMITS)
+        self.versions = (3, 4, 4) if node_kind is PYTHON else (4,)
+        self.network = Network(node_kind, size=1, limits=LIMITS)
         (self.host,) = self.network.hosts
         self.network.connect()
         self.network.run(6 * SECOND)
@@ -70,9 +73,10 @@ class BothModes:
             assert peered.close == closes.get(number, peered.close), number
             if peered.close != "no":
                 self.closed.add(number)
-        assert self.plain.table.counts().attached == self.host.node.table.counts().attached
-        assert self.plain.table.counts().detached == self.host.node.table.counts().detached
-        assert self.plain.table.counts().held_keys == self.host.node.table.counts().held_keys
+        plain, durable = self.plain.table.counts(), self.host.node.table.counts()
+        assert plain.attached == durable.attached
+        assert plain.detached == durable.detached
+        assert plain.held_keys == durable.held_keys
 
     def frames(self, number: int, data: bytes) -> list[bytes]:
         """Split the output into frames, and sort them so that their order doesn't matter.
@@ -202,7 +206,7 @@ class BothModes:
         live = [number for number in self.host.clients if number not in self.closed]
         what = draw.random()
         if what < 0.12 or not live:
-            self.open(draw.choice((3, 4, 4)), draw.randrange(1, 5))
+            self.open(draw.choice(self.versions), draw.randrange(1, 5))
         elif what < 0.16:
             number = draw.choice(live)
             self.plain.close(number)
@@ -216,7 +220,9 @@ class BothModes:
         elif what < 0.23 and self.tokens:
             key, (token, _) = draw.choice(KEYS), draw.choice(self.tokens[-5:])
             forced = self.plain.force_release(key, token)
-            assert self.host.node.serving.force_release(key, token) == forced
+            # The Rust node leaves it to its caller to check the token.
+            is_logged = forced or self.network.node_kind is not PYTHON
+            assert self.host.node.serving.force_release(key, token) == is_logged
         elif what < 0.45:
             self.advance(draw.choice((1, 50, 400, 3000)) * MS)
         else:
@@ -242,17 +248,17 @@ class RawOutput(Peered):
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_memory_mode_and_durable_mode_give_the_same_replies(seed: int) -> None:
-    both = BothModes(seed)
+def test_memory_mode_and_durable_mode_give_the_same_replies(node_kind: Program, seed: int) -> None:
+    both = BothModes(node_kind, seed)
     for _ in range(120):
         both.step()
     assert both.tokens
 
 
 @pytest.mark.parametrize("seed", range(40, 48))
-def test_replaying_the_log_rebuilds_the_live_table(seed: int) -> None:
+def test_replaying_the_log_rebuilds_the_live_table(node_kind: Program, seed: int) -> None:
     """State that bypassed the log would be missing on followers, and after a restart."""
-    both = BothModes(seed)
+    both = BothModes(node_kind, seed)
     for _ in range(60):
         both.step()
     disk, live = both.host.disk, both.host.node.replica

@@ -11,8 +11,12 @@ from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import HeartbeatReply, InstallSnapshot, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import NO_SUCCESSION
+from ticketing_sim.program import Program
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import Network
+
+pytestmark = starts_no_node
 
 
 class Recorder:
@@ -91,12 +95,12 @@ def test_messages_wait_for_the_sync_of_their_save() -> None:
     assert io.take() == [("send", THREE)]
 
 
-def test_a_nodes_own_snapshot_stays_in_memory_until_it_is_stored() -> None:
+def test_a_nodes_own_snapshot_stays_in_memory_until_it_is_stored(node_kind: Program) -> None:
     """The log is already compacted, so a lagging follower has nothing else to catch up from."""
     interpreter = Interpreter(Recorder())
     for index in (5, 7):
         interpreter.carry_out(NodeEffects(compacted=Compacted(snapshot(index), b"%d" % index)))
-    node = Network(size=1).hosts[0].node
+    node = Network(node_kind, size=1).hosts[0].node
     interpreter.snapshot_written(node, snapshot(5), is_stored=True, now_ns=0)
     interpreter.snapshot_written(node, snapshot(7), is_stored=False, now_ns=0)
     assert interpreter.file_of(snapshot(5)) is None

@@ -26,6 +26,7 @@ from ticketing_server.table.python.work import fit_to_budget
 from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import SECOND
 from tests.cluster.peer_messages import LeaderLog
 from tests.cluster.scripted_host import ScriptedHost
@@ -64,6 +65,7 @@ def version_3_commands(number: int, *keys: bytes) -> list[Command]:
     ]
 
 
+@starts_no_node
 def test_every_kind_of_run_survives_encoding_and_decoding() -> None:
     """The leader applies the original runs, and its followers apply the decoded ones."""
     new, old = (
@@ -88,12 +90,14 @@ def test_every_kind_of_run_survives_encoding_and_decoding() -> None:
     assert runs[0][0].term == TERM
 
 
+@starts_no_node
 def test_runs_of_an_unknown_connection_are_skipped() -> None:
     gone = Link(term=TERM, number=7, client=b"client 7")
     payload = batches.encode([frames(gone, acquire(1)), batches.detach(gone)])
     assert batches.decode(payload, TERM, {}) == []
 
 
+@starts_no_node
 def test_a_truncated_or_unknown_run_is_refused() -> None:
     link = Link(term=TERM, number=7, client=b"client 7")
     runs = [batches.connect(link), frames(link, acquire(1)), batches.detach(link)]
@@ -114,6 +118,7 @@ def test_a_truncated_or_unknown_run_is_refused() -> None:
         batches.decode_commands(batches.encode_commands([(wire.CANCEL, b"i" * 8, b"w" * 8, b"k")]))
 
 
+@starts_no_node
 def test_a_run_after_its_connections_detach_is_refused() -> None:
     link = Link(term=TERM, number=1, client=b"client 1")
     late = frames(link, acquire(1))
@@ -123,6 +128,7 @@ def test_a_run_after_its_connections_detach_is_refused() -> None:
             batches.decode(payload, TERM, {} if begun else {1: link})
 
 
+@starts_no_node
 @pytest.mark.parametrize("requests", [1, 2, 3])
 def test_a_run_is_split_only_between_requests(requests: int) -> None:
     link = Link(term=TERM, number=7, client=b"client 7")
@@ -140,6 +146,7 @@ def test_a_run_is_split_only_between_requests(requests: int) -> None:
     assert batches.decode_commands(tail.body) == rewritten.commands[requests:]
 
 
+@starts_no_node
 def test_the_queue_fills_each_entry_up_to_the_work_limit_and_keeps_the_order() -> None:
     """An entry is applied in one turn, so a larger one could delay heartbeats."""
     queue = TurnQueue()
@@ -166,6 +173,7 @@ def test_the_queue_fills_each_entry_up_to_the_work_limit_and_keeps_the_order() -
     assert not queue.is_full
 
 
+@starts_no_node
 def test_a_quiet_client_is_in_the_next_entry_however_much_a_busy_one_sent() -> None:
     """A quiet client's request joins the next log entry even if another client is busy.
 
@@ -195,6 +203,7 @@ def test_a_quiet_client_is_in_the_next_entry_however_much_a_busy_one_sent() -> N
     assert ids == list(range(3001))
 
 
+@starts_no_node
 @pytest.mark.parametrize(("attackers", "entries_max"), [(1, 1), (10, 3)])
 def test_requests_that_each_fill_an_entry_do_not_starve_a_quiet_client(
     attackers: int, entries_max: int
@@ -216,6 +225,7 @@ def test_requests_that_each_fill_an_entry_do_not_starve_a_quiet_client(
     assert quiet in [run.link for _ in range(entries_max) for run in queue.take(table)[0]]
 
 
+@starts_no_node
 @pytest.mark.parametrize(("sets", "taken"), [(6, 6), (40, 27)])
 def test_few_requests_are_still_limited_by_their_cost(sets: int, taken: int) -> None:
     queue, keys = TurnQueue(), [b"%02d" % key for key in range(16)]
@@ -227,6 +237,7 @@ def test_few_requests_are_still_limited_by_their_cost(sets: int, taken: int) -> 
     assert (len(runs), work, queue.requests) == (taken, 19 * taken, sets - taken)
 
 
+@starts_no_node
 def test_the_cost_of_a_request_depends_on_the_table() -> None:
     """A request's estimated cost depends on the lock table's state.
 
@@ -252,6 +263,7 @@ def test_the_cost_of_a_request_depends_on_the_table() -> None:
     assert fit_to_budget(table, link, [ask(99, *keys)] * 9, budget=33) == (2, 38)
 
 
+@starts_no_node
 def test_a_run_above_the_size_limit_gets_an_entry_of_its_own() -> None:
     queue = TurnQueue()
     table = PythonTable(1)
@@ -264,6 +276,7 @@ def test_a_run_above_the_size_limit_gets_an_entry_of_its_own() -> None:
     assert not queue
 
 
+@starts_no_node
 def test_a_noop_carries_the_terms_limits_grace_token_floor_and_version() -> None:
     """REQ-LEAD-AGREE: nodes that used their own settings would build different tables."""
     limits = Limits(waiters_per_key=1, waiters=2, held_keys=3, max_lease_ms=4, reattach_grace_ms=5)
@@ -296,6 +309,7 @@ def noop(index: int, term: int, version: int = entries.TABLE_VERSION) -> Entry:
     )
 
 
+@starts_no_node
 def test_replicas_are_equal_whether_built_from_runs_payloads_or_images() -> None:
     """Raft needs a deterministic state machine, or a failover would change who holds a key."""
     leader, follower = Replica(), Replica()
@@ -336,6 +350,7 @@ def test_replicas_are_equal_whether_built_from_runs_payloads_or_images() -> None
     assert all(reply for _, reply in replies)
 
 
+@starts_no_node
 def test_a_replica_refuses_a_gap_a_newer_table_version_and_a_truncated_image() -> None:
     replica = Replica()
     with pytest.raises(ValueError, match="follow"):
@@ -346,6 +361,7 @@ def test_a_replica_refuses_a_gap_a_newer_table_version_and_a_truncated_image() -
         Replica.load(b"short")
 
 
+@starts_no_node
 def test_different_replies_give_different_checksums() -> None:
     """Otherwise, comparing checksums couldn't reveal replicas that have granted different keys."""
     sums = set()
@@ -365,6 +381,7 @@ def test_different_replies_give_different_checksums() -> None:
     assert len(sums) == 2
 
 
+@starts_no_node
 def test_clients_cannot_send_the_logs_internal_commands() -> None:
     for op in (RELEASE_KEYS, 1, 2, 4):
         assert op not in wire.BOUNDS

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol import constants_gen as c
+from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
 from tests.cluster.node_network import FOREVER, MS, SECOND, Host, Network, founded
@@ -110,9 +111,9 @@ def disturb(network: Network, random: Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_replicas_converge_after_random_faults(seed: int) -> None:
+def test_replicas_converge_after_random_faults(node_kind: Program, seed: int) -> None:
     random = Random(seed)
-    network = founded(policy=POLICY)
+    network = founded(node_kind, policy=POLICY)
     clients = [Client(number, random) for number in range(1, 6)]
     for _ in range(150):
         if random.random() < 0.2:

@@ -6,11 +6,11 @@ import pytest
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
 from ticketing_sim.program import Program
-from ticketing_sim.python_node import PYTHON
 
 from tests.cluster.node_network import granted
 from tests.cluster.scripted_host import ScriptedHost, durable_host
 from tests.cluster.workloads import acquire_frame
+from tests.programs.marks import only_python
 
 
 @pytest.fixture
@@ -59,9 +59,18 @@ def test_a_forced_release_is_refused_while_it_cannot_be_logged(host: ScriptedHos
     assert host.node.force_release(b"key", token)
 
 
-def test_a_lost_directory_refuses_unsynced_requests_and_skips_closed_connections() -> None:
+def test_a_lost_directory_refuses_unsynced_requests(host: ScriptedHost) -> None:
     """Those requests will never be synced, so their clients would wait for ever."""
-    host = durable_host(PYTHON)
+    client = host.connect(client=1)
+    host.settle()
+    host.feed(client, acquire_frame(b"key"))
+    host.node.log_gone(host.now)
+    host.turn()
+    assert [fields["code"] for _, fields in client.take()] == [c.ERROR_NOT_SERVING]
+
+
+@only_python("The Rust node keeps a closed connection until its requests are answered.")
+def test_a_lost_directory_skips_closed_connections(host: ScriptedHost) -> None:
     client, gone = host.connect(client=1), host.connect(client=2)
     host.settle()
     host.feed(gone, acquire_frame(b"one"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
+from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
 from tests.cluster.node_network import FOREVER, SECOND, Host, Network, founded, granted
@@ -21,9 +22,9 @@ def replies(network: Network, peered: Peered) -> list[tuple[str, int]]:
     return [(name, fields["request_id"]) for name, fields in peered.take()]
 
 
-def overfull(size: int) -> tuple[Network, Host, Peered, int]:
+def overfull(node_kind: Program, size: int) -> tuple[Network, Host, Peered, int]:
     """Return a cluster whose client holds `a`, `b` and `c`, although the limit is two keys."""
-    network = founded(size, Limits(held_keys=2))
+    network = founded(node_kind, size, Limits(held_keys=2))
     host = network.leader()
     peered, _ = host.welcome(client=1)
     host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=600_000, key=b"a")
@@ -38,17 +39,17 @@ def overfull(size: int) -> tuple[Network, Host, Peered, int]:
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_only_a_set_with_a_new_key_is_refused(size: int) -> None:
-    network, host, peered, _ = overfull(size)
+def test_only_a_set_with_a_new_key_is_refused(node_kind: Program, size: int) -> None:
+    network, host, peered, _ = overfull(node_kind, size)
     host.feed(peered, wait_for(5, b"a", b"d") + wait_for(6, b"a", b"new") + wait_for(7, b"b", b"c"))
     assert replies(network, peered) == [("overloaded", 6)]
     assert host.node.table.waiting_sets == 3
     assert "limit_reached" in host.events
 
 
-def test_resent_requests_pass_after_a_failover() -> None:
+def test_resent_requests_pass_after_a_failover(node_kind: Program) -> None:
     """REQ-ACQUIRE-HELD, REQ-ACQUIRE-WAITS: a full table costs nobody a ticket or a place."""
-    network, old, _, token = overfull(size=3)
+    network, old, _, token = overfull(node_kind, size=3)
     assert old.node.transfer(None, network.now)
     old.turn()
     network.run(SECOND)
@@ -64,8 +65,8 @@ def test_resent_requests_pass_after_a_failover() -> None:
     assert host.node.table.counts().attached == 1
 
 
-def test_sets_are_admitted_as_soon_as_the_keys_fit_again() -> None:
-    network, host, peered, token = overfull(size=1)
+def test_sets_are_admitted_as_soon_as_the_keys_fit_again(node_kind: Program) -> None:
+    network, host, peered, token = overfull(node_kind, size=1)
     host.request(peered, "release", request_id=5, token=token, key=b"a")
     assert sorted(replies(network, peered)) == [("granted", 3), ("released", 5)]
     host.feed(peered, wait_for(6, b"c", b"new"))
@@ -73,9 +74,9 @@ def test_sets_are_admitted_as_soon_as_the_keys_fit_again() -> None:
     assert host.node.table.waiting_sets == 1
 
 
-def test_a_refusal_does_not_reveal_whether_another_teams_key_is_in_use() -> None:
+def test_a_refusal_does_not_reveal_whether_another_teams_key_is_in_use(node_kind: Program) -> None:
     """REQ-ACCESS-PREFIX: the held key and the new one get the same reply."""
-    network, host, _, _ = overfull(size=1)
+    network, host, _, _ = overfull(node_kind, size=1)
     secrets = (Named("test", SECRET), Named("team", b"a team's secret", prefix=b"team/"))
     host.node.serving.configure(network.limits, secrets, network.now)
     peered, _ = host.welcome(client=2, secret=secrets[1].value)

@@ -7,9 +7,11 @@ from dataclasses import replace
 import pytest
 from ticketing_server.cluster.log_usage import FULL, SNAPSHOT_LATE
 from ticketing_server.cluster.values import SnapshotPolicy
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import MS, SECOND, Host, Network, durable_server, founded, granted
 from tests.cluster.workloads import acquire_keys
+from tests.programs.marks import only_python
 
 POLICY = SnapshotPolicy(trailing=3, copy_cost=-1)
 
@@ -52,10 +54,15 @@ class Holder:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("stalled", ["alone", "leader", "followers"])
+@only_python("It sets the Python node's position in its log.")
 def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
-    stalled: str, monkeypatch: pytest.MonkeyPatch
+    node_kind: Program, stalled: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    network = durable_server(POLICY)[0] if stalled == "alone" else founded(policy=POLICY)
+    network = (
+        durable_server(node_kind, POLICY)[0]
+        if stalled == "alone"
+        else founded(node_kind, policy=POLICY)
+    )
     leader = network.leader()
     hosts = leader.followers() if stalled == "followers" else [leader]
     begun, term = stall_replays(monkeypatch, *hosts), leader.node.raft.term
@@ -79,9 +86,10 @@ def test_a_late_snapshot_slows_a_flood_and_spares_a_quiet_client(
 
 
 def test_a_table_that_is_quick_to_copy_does_not_wait_for_the_replay(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network, host = durable_server(replace(POLICY, copy_cost=1, log_bytes=1 << 20))
+    network, host = durable_server(node_kind, replace(POLICY, copy_cost=1, log_bytes=1 << 20))
     begun = stall_replays(monkeypatch, host)
     holders = [Holder(network, host, client) for client in (1, 2, 3)]
     while host.disk.snapshot is None:
@@ -93,10 +101,11 @@ def test_a_table_that_is_quick_to_copy_does_not_wait_for_the_replay(
 
 
 def test_at_its_limit_the_log_stops_until_a_snapshot_is_stored(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Otherwise, the log of a node whose snapshots fail would fill the disk."""
-    network, host = durable_server(replace(POLICY, log_bytes=1 << 20))
+    network, host = durable_server(node_kind, replace(POLICY, log_bytes=1 << 20))
     holder, attempts = Holder(network, host, client=1), []
 
     def fail(snapshot, file, base_index):
@@ -118,10 +127,11 @@ def test_at_its_limit_the_log_stops_until_a_snapshot_is_stored(
 
 
 def test_no_replay_begins_before_the_last_snapshot_is_stored(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Storing a snapshot deletes the log that the replay would read."""
-    network, host = durable_server(replace(POLICY, entries=10, files=0))
+    network, host = durable_server(node_kind, replace(POLICY, entries=10, files=0))
     stores = []
     with monkeypatch.context() as patch:
         patch.setattr(host, "store_snapshot", lambda *arguments: stores.append(arguments))
@@ -133,10 +143,11 @@ def test_no_replay_begins_before_the_last_snapshot_is_stored(
 
 
 def test_after_a_failed_replay_the_next_snapshot_is_made_from_memory(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The stored log may be damaged, so another replay could fail in the same way."""
-    network, host = durable_server(replace(POLICY, entries=10))
+    network, host = durable_server(node_kind, replace(POLICY, entries=10))
     begun = stall_replays(monkeypatch, host)
     acquire_keys(network, host, clients=5)
     assert host.node.snapshot_failed(begun[0][1], network.now)
@@ -144,21 +155,22 @@ def test_after_a_failed_replay_the_next_snapshot_is_made_from_memory(
     assert host.node.raft.log.base_index == host.disk.snapshot.index
 
 
-def test_the_disk_space_reserved_for_a_snapshot_covers_waiting_sets() -> None:
-    network, host = durable_server(POLICY)
+def test_the_disk_space_reserved_for_a_snapshot_covers_waiting_sets(node_kind: Program) -> None:
+    network, host = durable_server(node_kind, POLICY)
     peered, _ = host.welcome(client=1)
     fields = {"wait_ms": 60_000, "lease_ms": 60_000, "keys": [b"%0128d" % n for n in range(16)]}
     for number in range(1, 30):
         host.request(peered, "acquire_set", request_id=number, **fields)
         network.settle()
-    assert 50_000 < len(b"".join(host.node.replica.table.pieces())) <= host.node.reserved_bytes
+    assert 50_000 < len(b"".join(host.node.table.pieces())) <= host.node.reserved_bytes
 
 
 def test_a_requested_replay_also_waits_until_the_last_snapshot_is_stored(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Storing a snapshot deletes the log that the replay would read."""
-    network, host = durable_server(replace(POLICY, entries=10, files=0))
+    network, host = durable_server(node_kind, replace(POLICY, entries=10, files=0))
     monkeypatch.setattr(host, "store_snapshot", lambda *arguments: None)
     acquire_keys(network, host, clients=20)
     host.node.request_snapshot()
@@ -166,8 +178,8 @@ def test_a_requested_replay_also_waits_until_the_last_snapshot_is_stored(
     assert not host.node.is_making_snapshot
 
 
-def test_no_disk_space_is_reserved_if_a_snapshot_would_free_nothing() -> None:
-    network, host = durable_server(replace(POLICY, trailing=0))
+def test_no_disk_space_is_reserved_if_a_snapshot_would_free_nothing(node_kind: Program) -> None:
+    network, host = durable_server(node_kind, replace(POLICY, trailing=0))
     assert host.node.reserved_bytes is not None
     host.node.request_snapshot()
     host.turn()

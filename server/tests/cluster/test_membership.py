@@ -6,20 +6,16 @@ from dataclasses import replace
 
 import pytest
 from ticketing_server.cluster import snapshot_file
-from ticketing_server.cluster.node import ClusterNode
-from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
+from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import TABLE_VERSION, Limits
-from ticketing_server.protocol.session import Session
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import founding_entry
 from ticketing_server.raft.messages import ADD, REMOVE, HardState, Snapshot
-from ticketing_server.raft.state import Restored
 from ticketing_sim.program import Program
-from ticketing_sim.python_node import PYTHON
 
-from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted, random_numbers
+from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
 from tests.cluster.peer_messages import (
     NODE,
     OTHER_CLUSTER_ID,
@@ -31,42 +27,21 @@ from tests.cluster.scripted_host import ScriptedHost, elect_leader
 from tests.dispatcher.dispatcher_driver import SECRET, Named
 
 
-def empty_node(slot: int = 0, cluster_id: bytes = b"") -> ClusterNode:
-    settings = NodeSettings(
-        slot=slot,
-        slots=3,
-        node_id=100 + slot,
-        cluster_id=cluster_id,
-        is_durable_alone=False,
-        addresses=(b"a", b"b", b"c"),
-        failover_grace_ms=5000,
-    )
-    node = ClusterNode(
-        settings,
-        Restored(),
-        snapshot=None,
-        entropy=random_numbers(1),
-        wall_ms=lambda: 1,
-        sessions={4: Session},
-        now_ns=0,
-    )
-    node.serving.configure(Limits(), (Named("test", b"x"),), now_ns=0)
-    return node
+def is_founded(host: ScriptedHost) -> bool:
+    host.settle()
+    return not host.node.hello().is_empty
 
 
-def is_founded(node: ClusterNode) -> bool:
-    node.end_turn(1 * SECOND)
-    return not node.is_empty
-
-
-def test_slot_0_founds_the_cluster_once_all_others_are_connected_and_empty() -> None:
+def test_slot_0_founds_the_cluster_once_all_others_are_connected_and_empty(
+    node_kind: Program,
+) -> None:
     """A node that is missing may hold the tickets of an existing cluster."""
-    node = empty_node()
-    node.peer_up(hello(slot=1), now_ns=0)
-    assert not is_founded(node)
-    node.peer_up(hello(slot=2), now_ns=0)
-    assert is_founded(node)
-    assert node.raft.configuration.members == ((0, 100), (1, 101), (2, 102))
+    host = ScriptedHost(node_kind)
+    host.node.peer_up(hello(slot=1), host.now)
+    assert not is_founded(host)
+    host.node.peer_up(hello(slot=2), host.now)
+    assert is_founded(host)
+    assert host.node.raft.configuration.members == ((0, 100), (1, 101), (2, 102))
 
 
 @pytest.mark.parametrize(
@@ -79,33 +54,35 @@ def test_slot_0_founds_the_cluster_once_all_others_are_connected_and_empty() -> 
         hello(slot=3),
     ],
 )
-def test_no_cluster_is_founded_with_a_peer_that_has_data_or_a_wrong_slot(second: PeerHello) -> None:
+def test_no_cluster_is_founded_with_a_peer_that_has_data_or_a_wrong_slot(
+    node_kind: Program, second: PeerHello
+) -> None:
     """A new cluster knows no tickets, so it would grant the keys of an existing one again."""
-    node = empty_node()
-    node.peer_up(hello(slot=1), now_ns=0)
-    node.peer_up(second, now_ns=0)
-    assert not is_founded(node)
+    host = ScriptedHost(node_kind)
+    host.node.peer_up(hello(slot=1), host.now)
+    host.node.peer_up(second, host.now)
+    assert not is_founded(host)
 
 
-def test_only_slot_0_founds_a_cluster() -> None:
+def test_only_slot_0_founds_a_cluster(node_kind: Program) -> None:
     """Otherwise, two nodes could each found one."""
-    node = empty_node(slot=1)
-    node.peer_up(hello(slot=0), now_ns=0)
-    node.peer_up(hello(slot=2), now_ns=0)
-    assert not is_founded(node)
+    host = ScriptedHost(node_kind, slot=1)
+    host.node.peer_up(hello(slot=0), host.now)
+    host.node.peer_up(hello(slot=2), host.now)
+    assert not is_founded(host)
 
 
-def test_a_node_that_has_met_a_cluster_never_founds_one() -> None:
+def test_a_node_that_has_met_a_cluster_never_founds_one(node_kind: Program) -> None:
     """The first cluster may still be serving, and both would grant the same keys."""
-    node = empty_node()
-    node.peer_up(hello(slot=1, cluster_id=OTHER_CLUSTER_ID, is_empty=False), now_ns=0)
-    node.peer_down(node_id=101, now_ns=0)
-    node.peer_up(hello(slot=1), now_ns=0)
-    node.peer_up(hello(slot=2), now_ns=0)
-    assert not is_founded(node)
-    restarted = empty_node(cluster_id=OTHER_CLUSTER_ID)
-    restarted.peer_up(hello(slot=1), now_ns=0)
-    restarted.peer_up(hello(slot=2), now_ns=0)
+    host = ScriptedHost(node_kind)
+    host.node.peer_up(hello(slot=1, cluster_id=OTHER_CLUSTER_ID, is_empty=False), host.now)
+    host.node.peer_down(101, host.now)
+    host.node.peer_up(hello(slot=1), host.now)
+    host.node.peer_up(hello(slot=2), host.now)
+    assert not is_founded(host)
+    restarted = ScriptedHost(node_kind, cluster_id=OTHER_CLUSTER_ID)
+    restarted.node.peer_up(hello(slot=1), restarted.now)
+    restarted.node.peer_up(hello(slot=2), restarted.now)
     assert not is_founded(restarted)
 
 
@@ -118,18 +95,18 @@ def test_a_node_that_has_met_a_cluster_never_founds_one() -> None:
     ],
 )
 def test_a_founding_entry_is_accepted_only_if_it_names_this_node_and_its_cluster(
-    cluster_id: bytes, members: tuple[tuple[int, int], ...], is_taken: bool
+    node_kind: Program, cluster_id: bytes, members: tuple[tuple[int, int], ...], is_taken: bool
 ) -> None:
     """A node with a new disk must not take the vote of the member that had its slot."""
-    node = empty_node(slot=1, cluster_id=OTHER_CLUSTER_ID)
+    host = ScriptedHost(node_kind, slot=1, cluster_id=OTHER_CLUSTER_ID)
     entry = founding_entry(Configuration(cluster_id, members=members, slots=3))
-    node.found(Found(sender=100, to=101, entry=entry), now_ns=0)
-    assert is_founded(node) == is_taken
+    host.node.found(Found(sender=100, to=101, entry=entry), host.now)
+    assert is_founded(host) == is_taken
 
 
-def test_a_lost_founding_entry_is_sent_again() -> None:
+def test_a_lost_founding_entry_is_sent_again(node_kind: Program) -> None:
     """Empty nodes have no vote, so the cluster would otherwise never elect a leader."""
-    network = Network(size=3)
+    network = Network(node_kind, size=3)
     network.connect()
     network.hosts[0].sync()
     assert [type(message) for message in network.messages].count(Found) == 2
@@ -139,40 +116,42 @@ def test_a_lost_founding_entry_is_sent_again() -> None:
     network.leader()
 
 
-def founder() -> ClusterNode:
-    """Return a node that has bootstrapped a cluster and synced its state to disk."""
-    node = empty_node()
-    node.peer_up(hello(slot=1), now_ns=0)
-    node.peer_up(hello(slot=2), now_ns=0)
-    save = node.end_turn(now_ns=0).save
-    assert save is not None
-    node.synced(save.number, now_ns=0)
-    return node
+def founder(node_kind: Program) -> ScriptedHost:
+    """Return a host that has bootstrapped a cluster and synced its state to disk."""
+    host = ScriptedHost(node_kind)
+    host.node.peer_up(hello(slot=1), host.now)
+    host.node.peer_up(hello(slot=2), host.now)
+    host.settle()
+    return host
 
 
-def founding_recipients(node: ClusterNode, now_ns: int) -> list[int]:
-    return [message.to for message in node.end_turn(now_ns).now if isinstance(message, Found)]
+def founding_recipients(host: ScriptedHost) -> list[int]:
+    host.settle()
+    return [message.to for message in host.take_sent() if isinstance(message, Found)]
 
 
-def test_the_founding_entry_is_resent_only_to_members_without_a_log() -> None:
-    node = founder()
-    assert founding_recipients(node, now_ns=0) == [101, 102]
-    assert founding_recipients(node, now_ns=0) == []
-    node.peer_up(hello(slot=1, cluster_id=node.cluster_id, is_empty=False), now_ns=0)
-    assert founding_recipients(node, 2 * SECOND) == [102]
+def test_the_founding_entry_is_resent_only_to_members_without_a_log(node_kind: Program) -> None:
+    host = founder(node_kind)
+    assert founding_recipients(host) == [101, 102]
+    assert founding_recipients(host) == []
+    host.node.peer_up(hello(slot=1, cluster_id=host.node.cluster_id, is_empty=False), host.now)
+    host.now += 2 * SECOND
+    assert founding_recipients(host) == [102]
 
 
-def test_the_founding_entry_is_resent_to_a_member_that_stored_only_the_cluster_id() -> None:
-    node = founder()
-    assert founding_recipients(node, now_ns=0) == [101, 102]
-    node.peer_down(node_id=101, now_ns=0)
-    node.peer_up(hello(slot=1, cluster_id=node.cluster_id), now_ns=0)
-    assert founding_recipients(node, now_ns=0) == [101]
+def test_the_founding_entry_is_resent_to_a_member_that_stored_only_the_cluster_id(
+    node_kind: Program,
+) -> None:
+    host = founder(node_kind)
+    assert founding_recipients(host) == [101, 102]
+    host.node.peer_down(101, host.now)
+    host.node.peer_up(hello(slot=1, cluster_id=host.node.cluster_id), host.now)
+    assert founding_recipients(host) == [101]
 
 
-def test_a_founder_reveals_the_cluster_id_only_after_the_sync() -> None:
+def test_a_founder_reveals_the_cluster_id_only_after_the_sync(node_kind: Program) -> None:
     """If peers learned the id of a cluster that slot 0 then forgot, they would never join."""
-    network = Network(size=3)
+    network = Network(node_kind, size=3)
     network.hosts[0].syncs = False
     network.connect()
     network.settle()
@@ -187,9 +166,11 @@ def test_a_founder_reveals_the_cluster_id_only_after_the_sync() -> None:
     network.leader()
 
 
-def test_founding_completes_if_slot_0_is_lost_after_only_one_member_has_the_entry() -> None:
+def test_founding_completes_if_slot_0_is_lost_after_only_one_member_has_the_entry(
+    node_kind: Program,
+) -> None:
     """That member passes the entry on, because it can't be elected by an empty node."""
-    network = Network(size=3)
+    network = Network(node_kind, size=3)
     first, second, third = network.hosts
     second.syncs = False
     network.connect()
@@ -220,8 +201,10 @@ def crash_and_wait(network: Network, host: Host) -> None:
     network.run(2 * SECOND)
 
 
-def test_an_empty_node_replaces_a_lost_member_and_counts_towards_the_majority() -> None:
-    network = founded()
+def test_an_empty_node_replaces_a_lost_member_and_counts_towards_the_majority(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
     acquire_key(network, client=1)
     old = network.leader().followers()[0]
     crash_and_wait(network, old)
@@ -241,8 +224,8 @@ def test_an_empty_node_replaces_a_lost_member_and_counts_towards_the_majority() 
     acquire_key(network, client=3)
 
 
-def test_a_member_that_comes_back_in_time_keeps_its_place() -> None:
-    network = founded()
+def test_a_member_that_comes_back_in_time_keeps_its_place(node_kind: Program) -> None:
+    network = founded(node_kind)
     old = network.leader().followers()[0]
     crash_and_wait(network, old)
     network.run(5 * SECOND)
@@ -253,8 +236,8 @@ def test_a_member_that_comes_back_in_time_keeps_its_place() -> None:
     assert old.stop == ""
 
 
-def test_a_removed_node_that_returns_stops() -> None:
-    network = founded()
+def test_a_removed_node_that_returns_stops(node_kind: Program) -> None:
+    network = founded(node_kind)
     old = network.leader().followers()[0]
     crash_and_wait(network, old)
     network.replace(old.slot, 777)
@@ -269,13 +252,13 @@ def test_a_removed_node_that_returns_stops() -> None:
     assert network.hosts[old.slot].node.raft.is_voter
 
 
-def test_a_removed_node_that_gets_a_snapshot_stops_too() -> None:
+def test_a_removed_node_that_gets_a_snapshot_stops_too(node_kind: Program) -> None:
     """A removed node shuts down even if it only learns of its removal from a snapshot.
 
     Snapshots don't list former members, so the node must notice that it is no longer in the member
     list.
     """
-    network = founded(policy=SnapshotPolicy(entries=8, trailing=1))
+    network = founded(node_kind, policy=SnapshotPolicy(entries=8, trailing=1))
     old = network.leader().followers()[0]
     crash_and_wait(network, old)
     network.replace(old.slot, 777)
@@ -292,9 +275,9 @@ def test_a_removed_node_that_gets_a_snapshot_stops_too() -> None:
     assert "removed" in old.stop
 
 
-def test_a_learner_is_promoted_by_the_next_leader() -> None:
+def test_a_learner_is_promoted_by_the_next_leader(node_kind: Program) -> None:
     """Learners aren't in the log, so each new leader must find them among its connections."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader().followers()[0]
     crash_and_wait(network, old)
     new = network.replace(old.slot, 777)
@@ -328,9 +311,9 @@ def test_a_learner_whose_promotion_is_truncated_does_not_count_as_removed(
     assert not host.stop_reason
 
 
-def test_new_limits_do_not_apply_during_a_term() -> None:
+def test_new_limits_do_not_apply_during_a_term(node_kind: Program) -> None:
     """REQ-LEAD-AGREE: limits that bypassed the log would let the replicas differ."""
-    network = founded(limits=replace(Limits(), max_lease_ms=5000))
+    network = founded(node_kind, limits=replace(Limits(), max_lease_ms=5000))
     leader = network.leader()
     peered, _ = leader.welcome(client=1)
     for host in network.hosts:
@@ -344,14 +327,14 @@ def test_new_limits_do_not_apply_during_a_term() -> None:
     network.assert_replicas_agree()
 
 
-def test_empty_nodes_join_one_that_was_restored() -> None:
+def test_empty_nodes_join_one_that_was_restored(node_kind: Program) -> None:
     """A node restored from a backup forms a single-node cluster that others can join."""
-    source = Network(size=1)
+    source = Network(node_kind, size=1)
     source.connect()
     source.run(6 * SECOND)
     token = acquire_key(source, client=1)
     replica = source.hosts[0].node.replica
-    network = Network(size=3)
+    network = Network(node_kind, size=3)
     restored = network.hosts[1]
     members = ((restored.slot, restored.node_id),)
     meta = Snapshot(
@@ -375,33 +358,41 @@ def test_empty_nodes_join_one_that_was_restored() -> None:
     network.run(SECOND)
     network.assert_replicas_agree()
     assert all(host.node.raft.is_voter for host in network.hosts)
-    (ticket,), _ = network.hosts[0].node.serving.overview(5)
-    assert ticket.token == token
+    table = network.hosts[0].node.table
+    assert (table.counts().tickets, table.tokens([b"key 1"])) == (1, {b"key 1": token})
     network.crash(restored)
     network.run(2 * SECOND)
     assert network.leader() is not restored
 
 
-def test_the_first_cluster_that_a_node_meets_is_stored_once() -> None:
+def test_the_first_cluster_that_a_node_meets_is_stored_once(node_kind: Program) -> None:
     """The stored id keeps the node from founding a second cluster after a restart."""
-    node = empty_node()
-    node.peer_up(hello(slot=1), now_ns=0)
-    assert node.end_turn(now_ns=0).met_cluster == b""
-    node.peer_up(hello(slot=2, cluster_id=OTHER_CLUSTER_ID, is_empty=False), now_ns=0)
-    assert node.end_turn(now_ns=0).met_cluster == OTHER_CLUSTER_ID
-    node.peer_up(hello(slot=1, cluster_id=OTHER_CLUSTER_ID, is_empty=False), now_ns=0)
-    assert node.end_turn(now_ns=0).met_cluster == b""
+    host, stored = ScriptedHost(node_kind), []
+    host.store_cluster_id = stored.append
+    host.node.peer_up(hello(slot=1), host.now)
+    host.settle()
+    assert stored == []
+    host.node.peer_up(hello(slot=2, cluster_id=OTHER_CLUSTER_ID, is_empty=False), host.now)
+    host.settle()
+    assert stored == [OTHER_CLUSTER_ID]
+    host.node.peer_up(hello(slot=1, cluster_id=OTHER_CLUSTER_ID, is_empty=False), host.now)
+    host.settle()
+    assert stored == [OTHER_CLUSTER_ID]
 
 
-def test_a_node_disconnects_the_peers_that_cannot_read_its_log() -> None:
+def test_a_node_disconnects_the_peers_that_cannot_read_its_log(node_kind: Program) -> None:
     """REQ-UPGRADE-NEVERBACK: an old peer would acknowledge entries that it can't apply."""
-    node = empty_node(slot=1)
-    node.peer_up(hello(slot=0), now_ns=0)
-    node.peer_up(hello(slot=2, versions=(1, 1)), now_ns=0)
-    assert not node.end_turn(now_ns=0).disconnect
+    host = ScriptedHost(node_kind, slot=1)
+    host.node.peer_up(hello(slot=0), host.now)
+    host.node.peer_up(hello(slot=2, versions=(1, 1)), host.now)
+    host.settle()
+    assert not host.disconnected
     members = Configuration(OTHER_CLUSTER_ID, members=((0, 100), (1, 101), (2, 7)), slots=3)
-    node.found(Found(sender=100, to=101, entry=founding_entry(members, TABLE_VERSION)), now_ns=0)
-    assert [peer for peer, _ in node.end_turn(now_ns=0).disconnect] == [102]
+    host.node.found(
+        Found(sender=100, to=101, entry=founding_entry(members, TABLE_VERSION)), host.now
+    )
+    host.settle()
+    assert host.disconnected == [102]
 
 
 @pytest.mark.parametrize(
@@ -468,6 +459,8 @@ def test_leadership_is_not_transferred_to_a_vacant_slot(node_kind: Program) -> N
     assert leader.node.transfer(slot=None, now_ns=leader.now)
 
 
-def test_the_status_shows_vacant_slots() -> None:
-    status = ScriptedHost(PYTHON, log=LeaderLog(vacant_slots=(1, 2)).entries).node.cluster_status()
+def test_the_status_shows_vacant_slots(node_kind: Program) -> None:
+    status = ScriptedHost(
+        node_kind, log=LeaderLog(vacant_slots=(1, 2)).entries
+    ).node.cluster_status()
     assert [member.kind for member in status.members] == ["voter", "vacant", "vacant"]

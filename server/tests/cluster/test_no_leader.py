@@ -6,6 +6,10 @@ import pytest
 from ticketing_server.cluster.no_leader import why
 from ticketing_server.peers.messages import PeerHello
 
+from tests.cluster.marks import starts_no_node
+
+pytestmark = starts_no_node
+
 CLUSTER = b"c" * 16
 
 

@@ -8,14 +8,21 @@ from ticketing_server.raft.messages import ADD
 from ticketing_sim.program import Program
 from ticketing_sim.python_node import PYTHON
 
-from tests.cluster.node_network import MS, SECOND, founded
+from tests.cluster.marks import patches_the_server
+from tests.cluster.node_network import MS, SECOND, Host, founded
 from tests.cluster.peer_messages import NODE, LeaderLog
 from tests.cluster.scripted_host import ScriptedHost
 
 
-def test_a_replacement_is_not_ready_until_it_can_vote() -> None:
+def why_behind(host: Host) -> str:
+    if host.network.node_kind is PYTHON:
+        return host.node.readiness.why_behind(host.node.serving.full_cause)
+    return host.node.readiness.why_behind()
+
+
+def test_a_replacement_is_not_ready_until_it_can_vote(node_kind: Program) -> None:
     """Otherwise, a rolling restart would stop the next node, and leave no majority."""
-    network = founded()
+    network = founded(node_kind)
     assert [host.node.readiness.why_not() for host in network.hosts] == [""] * 3
     old = network.leader().followers()[0]
     network.crash(old)
@@ -27,9 +34,11 @@ def test_a_replacement_is_not_ready_until_it_can_vote() -> None:
     assert new.node.readiness.why_not() == ""
 
 
-def test_a_restarted_follower_is_not_ready_until_it_has_synced_what_it_missed() -> None:
+def test_a_restarted_follower_is_not_ready_until_it_has_synced_what_it_missed(
+    node_kind: Program,
+) -> None:
     """Until then, the leader can't commit a new entry with this follower alone."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     host = leader.followers()[0]
     network.crash(host)
@@ -43,10 +52,13 @@ def test_a_restarted_follower_is_not_ready_until_it_has_synced_what_it_missed() 
     assert host.node.readiness.why_not() == ""
 
 
-def test_a_follower_that_falls_far_behind_is_not_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+@patches_the_server
+def test_a_follower_that_falls_far_behind_is_not_ready(
+    node_kind: Program, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """A small lag is normal under load, and must not make readiness flicker."""
     monkeypatch.setattr(readiness, "BEHIND_ENTRIES_MAX", 5)
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     host = leader.followers()[0]
     host.syncs = False
@@ -61,9 +73,12 @@ def test_a_follower_that_falls_far_behind_is_not_ready(monkeypatch: pytest.Monke
     assert host.node.readiness.why_not() == ""
 
 
-def test_a_follower_is_behind_until_it_has_what_it_missed(monkeypatch: pytest.MonkeyPatch) -> None:
+@patches_the_server
+def test_a_follower_is_behind_until_it_has_what_it_missed(
+    node_kind: Program, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(readiness, "BEHIND_ENTRIES_MAX", 5)
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     host = leader.followers()[0]
     network.isolate(host)
@@ -74,7 +89,7 @@ def test_a_follower_is_behind_until_it_has_what_it_missed(monkeypatch: pytest.Mo
 
     def watched_turn() -> None:
         turn()
-        reasons.append(host.node.readiness.why_behind("the disk is full"))
+        reasons.append(why_behind(host))
 
     monkeypatch.setattr(host, "turn", watched_turn)
     network.heal()
@@ -121,9 +136,9 @@ def test_a_new_voter_is_not_ready_until_its_promotion_is_committed(node_kind: Pr
     assert host.node.is_ready
 
 
-def test_a_table_is_fit_for_a_backup_once_it_has_been_up_to_date() -> None:
+def test_a_table_is_fit_for_a_backup_once_it_has_been_up_to_date(node_kind: Program) -> None:
     """An earlier backup could lack tickets that were granted long before it was taken."""
-    log, host = LeaderLog(), ScriptedHost(PYTHON)
+    log, host = LeaderLog(), ScriptedHost(node_kind)
     noop = log.begin_term(3)
     log.fill_to(9)
     host.receive(log.append(through=noop, commit=noop - 1))
@@ -136,11 +151,12 @@ def test_a_table_is_fit_for_a_backup_once_it_has_been_up_to_date() -> None:
     assert host.node.readiness.has_been_current
 
 
-def test_a_follower_with_a_full_disk_counts_as_behind_and_its_leader_does_not() -> None:
+def test_a_follower_with_a_full_disk_counts_as_behind_and_its_leader_does_not(
+    node_kind: Program,
+) -> None:
     """Such a follower takes no entries, so its backup may be old although it sees no lag."""
-    leader = founded().leader()
+    leader = founded(node_kind).leader()
     follower = leader.followers()[0]
     follower.node.disk_full(is_full=True, now_ns=follower.now)
-    assert follower.node.readiness.why_behind(full_cause="no space") == "no space"
-    assert leader.node.readiness.why_behind(full_cause="no space") == ""
+    assert (why_behind(follower), why_behind(leader)) == ("the disk is full", "")
     assert leader.node.readiness.has_been_current

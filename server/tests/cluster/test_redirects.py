@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import pytest
 from ticketing_server.cluster.redirects import CLIENTS_MAX, Redirects
+from ticketing_sim.program import Program
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import MS, SECOND, Host, founded
 from tests.cluster.workloads import connect_and_leave
+from tests.programs.marks import only_python
 
 
 def returning(host: Host) -> int:
@@ -14,8 +17,10 @@ def returning(host: Host) -> int:
 
 
 @pytest.mark.parametrize("gap_s", [1, 7])
-def test_a_follower_warns_once_a_minute_while_a_client_comes_back(gap_s: int) -> None:
-    network = founded()
+def test_a_follower_warns_once_a_minute_while_a_client_comes_back(
+    node_kind: Program, gap_s: int
+) -> None:
+    network = founded(node_kind)
     follower = network.leader().followers()[0]
     connect_and_leave(follower, 60 // gap_s, gap_s * SECOND)
     assert (follower.events.count("client_returns"), returning(follower)) == (1, 1)
@@ -25,8 +30,9 @@ def test_a_follower_warns_once_a_minute_while_a_client_comes_back(gap_s: int) ->
     assert returning(follower) == 0
 
 
-def test_the_warning_names_the_leader_the_causes_and_the_way_out() -> None:
-    network = founded()
+@only_python("It reads an event's fields, and the Rust node has only log lines.")
+def test_the_warning_names_the_leader_the_causes_and_the_way_out(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     follower = leader.followers()[0]
     connect_and_leave(follower, times=2, gap_ns=5 * SECOND)
@@ -46,15 +52,15 @@ def test_the_warning_names_the_leader_the_causes_and_the_way_out() -> None:
     [(31, 50), (7, 1000), (5, 9000)],
     ids=["behind a load balancer", "scouts until the connection is dead", "now and then"],
 )
-def test_ordinary_visits_cause_no_warning(times: int, gap_ms: int) -> None:
-    follower = founded().leader().followers()[0]
+def test_ordinary_visits_cause_no_warning(node_kind: Program, times: int, gap_ms: int) -> None:
+    follower = founded(node_kind).leader().followers()[0]
     connect_and_leave(follower, times, gap_ms * MS)
     assert "client_returns" not in follower.events
     assert returning(follower) == 0
 
 
-def test_visits_under_an_earlier_leader_do_not_count() -> None:
-    network = founded()
+def test_visits_under_an_earlier_leader_do_not_count(node_kind: Program) -> None:
+    network = founded(node_kind)
     old = network.leader()
     for host in old.followers():
         host.welcome(client=7, connection=1)
@@ -68,8 +74,8 @@ def test_visits_under_an_earlier_leader_do_not_count() -> None:
     assert "client_returns" not in follower.events
 
 
-def test_only_new_clients_and_the_leaders_welcomes_are_counted() -> None:
-    network = founded()
+def test_only_new_clients_and_the_leaders_welcomes_are_counted(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     follower = leader.followers()[0]
     for host in (leader, follower):
@@ -85,6 +91,7 @@ def test_only_new_clients_and_the_leaders_welcomes_are_counted() -> None:
     assert follower.node.serving.redirects.new_clients == 1
 
 
+@starts_no_node
 def test_many_returning_clients_are_tracked_in_bounded_memory() -> None:
     redirects = Redirects()
     for second in range(11):

@@ -8,7 +8,10 @@ import random
 import pytest
 from ticketing_server.cluster.redirects import Redirects
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import MS, SECOND
+
+pytestmark = starts_no_node
 
 CLIENTS = 4000
 LIMIT = 10_000

@@ -6,9 +6,12 @@ import pytest
 from ticketing_server.cluster import relaying
 from ticketing_server.cluster.redirects import Redirects
 from ticketing_server.cluster.relaying import Relaying, host_of
+from ticketing_sim.program import Program
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import MS, SECOND, Host, founded
 from tests.cluster.workloads import connect_and_leave
+from tests.programs.marks import only_python
 
 LIMIT = 10_000
 
@@ -17,6 +20,7 @@ def relays(rules: Relaying, host: str, now_ns: int) -> bool:
     return rules.begin(host, clients=0, limit=LIMIT, now_ns=now_ns) is not None
 
 
+@starts_no_node
 @pytest.mark.parametrize(
     ("times_ms", "is_marked"),
     [
@@ -37,10 +41,12 @@ def test_only_a_client_that_is_stuck_marks_its_host(times_ms: list[int], is_mark
     assert not relays(redirects.relaying, "b", times_ms[-1] * MS)
 
 
+@starts_no_node
 def test_a_host_is_an_address_without_its_port() -> None:
     assert [host_of(it) for it in ("10.0.0.1:80", "[::1]:80")] == ["10.0.0.1", "[::1]"]
 
 
+@starts_no_node
 def test_relays_last_longer_with_each_mark_and_the_second_mark_reports_the_host() -> None:
     rules, now_ns = Relaying(), 0
     for number, lifetime_s in enumerate([15, 60, 300, 300]):
@@ -53,6 +59,7 @@ def test_relays_last_longer_with_each_mark_and_the_second_mark_reports_the_host(
     assert not rules.mark("a", now_ns + relaying.MEMORY_NS)
 
 
+@starts_no_node
 def test_a_host_still_counts_as_cut_off_between_its_short_lived_clients() -> None:
     rules = Relaying()
     for now_ns in (0, 20 * SECOND):
@@ -62,6 +69,7 @@ def test_a_host_still_counts_as_cut_off_between_its_short_lived_clients() -> Non
     assert [rules.cut_off(at_s * SECOND) for at_s in (21, 87, 88)] == [1, 1, 0]
 
 
+@starts_no_node
 def test_after_a_failover_only_known_hosts_are_marked_at_once() -> None:
     rules = Relaying()
     rules.record_leader(slot=0, term=1, now_ns=0)
@@ -80,11 +88,12 @@ def test_after_a_failover_only_known_hosts_are_marked_at_once() -> None:
         assert [relays(rules, host, now_ns) for host in "ab"] == [True, is_settled]
 
 
-def test_a_crowd_that_struggles_after_a_failover_is_not_relayed() -> None:
+@only_python("It reads the Python node's private list of marked hosts.")
+def test_a_crowd_that_struggles_after_a_failover_is_not_relayed(node_kind: Program) -> None:
     def is_marked(host: Host) -> bool:
         return bool(host.node.serving.redirects.relaying._hosts)
 
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     network.crash(old)
     network.run(SECOND)
@@ -95,6 +104,7 @@ def test_a_crowd_that_struggles_after_a_failover_is_not_relayed() -> None:
     assert is_marked(follower)
 
 
+@starts_no_node
 @pytest.mark.parametrize(
     ("clients", "limit", "failed_ms_ago", "expected"),
     [
@@ -117,6 +127,7 @@ def test_relays_and_dials_are_limited(
     assert rules.relays == expected
 
 
+@starts_no_node
 def test_no_relay_begins_while_many_wait_for_the_leader() -> None:
     rules = Relaying()
     rules.mark("a", now_ns=0)
@@ -125,6 +136,7 @@ def test_no_relay_begins_while_many_wait_for_the_leader() -> None:
     ] == [None, 15 * SECOND]
 
 
+@starts_no_node
 def test_marks_use_bounded_memory_and_never_displace_a_relay() -> None:
     rules = Relaying()
     rules.mark("a", now_ns=0)

@@ -18,6 +18,7 @@ from ticketing_server.raft.messages import (
 from ticketing_server.storage import stop_files
 from ticketing_sim.program import Program
 
+from tests.cluster.marks import patches_the_server
 from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
 from tests.cluster.peer_messages import NODE, THIRD, LeaderLog
 from tests.cluster.scripted_host import ScriptedHost
@@ -54,10 +55,11 @@ def answers(host: Host, message: Message) -> bool:
 
 @pytest.mark.parametrize("entries_while_down", [0, 60])
 def test_a_reverted_follower_stops_votes_no_more_and_can_be_replaced(
+    node_kind: Program,
     entries_while_down: int,
 ) -> None:
     """Raft assumes stable storage. This node could elect a leader that lacks committed entries."""
-    network = founded(policy=SnapshotPolicy(entries=25, trailing=4))
+    network = founded(node_kind, policy=SnapshotPolicy(entries=25, trailing=4))
     leader = network.leader()
     host = revert(network, entries_while_down=entries_while_down)
     network.start(host)
@@ -85,9 +87,11 @@ def test_a_reverted_follower_stops_votes_no_more_and_can_be_replaced(
     grant(network, count=1, client=3)
 
 
-def test_a_copy_from_an_earlier_term_is_recognised_even_if_its_log_is_longer() -> None:
+def test_a_copy_from_an_earlier_term_is_recognised_even_if_its_log_is_longer(
+    node_kind: Program,
+) -> None:
     """The copy has other entries in the place of those that the node has acknowledged."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     peered, _ = old.welcome()
     network.settle()
@@ -108,12 +112,13 @@ def test_a_copy_from_an_earlier_term_is_recognised_even_if_its_log_is_longer() -
     assert old.node.table.counts().tickets == 0
 
 
+@patches_the_server
 @pytest.mark.parametrize("understands", [True, False])
 def test_the_leader_recognises_a_follower_that_does_not_notice(
-    understands: bool, monkeypatch: pytest.MonkeyPatch
+    node_kind: Program, understands: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A node of the first release neither notices nor understands the leader's message."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     host = revert(network)
     step = Raft.step
@@ -141,9 +146,9 @@ def test_the_leader_recognises_a_follower_that_does_not_notice(
     assert leader.node.raft.role != "leader"
 
 
-def test_a_delayed_rejection_does_not_mark_a_follower_as_reverted() -> None:
+def test_a_delayed_rejection_does_not_mark_a_follower_as_reverted(node_kind: Program) -> None:
     """The rejection is older than the acknowledgement, so it would retire a healthy node."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     host = leader.followers()[0]
     raft = leader.node.raft

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import MS, SECOND, Network, founded
 from tests.cluster.slow_disks import STEP_NS, SlowDisks
@@ -12,8 +13,10 @@ from tests.cluster.slow_disks import STEP_NS, SlowDisks
 @pytest.mark.parametrize(
     ("size", "sync_ms"), [(1, 1_100), (1, 2_000), (1, 6_000), (3, 900), (3, 2_000), (5, 2_000)]
 )
-def test_requests_are_served_and_the_leader_stays(size: int, sync_ms: int) -> None:
-    network = founded(size)
+def test_requests_are_served_and_the_leader_stays(
+    node_kind: Program, size: int, sync_ms: int
+) -> None:
+    network = founded(node_kind, size)
     host = network.leader()
     term = host.node.raft.term
     peered, _ = host.welcome()
@@ -26,17 +29,19 @@ def test_requests_are_served_and_the_leader_stays(size: int, sync_ms: int) -> No
 
 
 @pytest.mark.parametrize("sync_ms", [(600,) * 3, (2_000,) * 3, (2_000,) * 5])
-def test_a_cluster_is_founded_on_slow_disks(sync_ms: tuple[int, ...]) -> None:
-    network = Network(len(sync_ms))
+def test_a_cluster_is_founded_on_slow_disks(node_kind: Program, sync_ms: tuple[int, ...]) -> None:
+    network = Network(node_kind, len(sync_ms))
     disks = SlowDisks(network, *sync_ms)
     network.connect()
     assert disks.elects(20 * SECOND)
 
 
 @pytest.mark.parametrize("sync_ms", [(600, 600), (2_000, 2_000), (0, 2_000), (2_000, 0)])
-def test_a_dead_leader_is_replaced_on_slow_disks(sync_ms: tuple[int, int]) -> None:
+def test_a_dead_leader_is_replaced_on_slow_disks(
+    node_kind: Program, sync_ms: tuple[int, int]
+) -> None:
     """Votes wait for a sync that outlasts the election timeout, but one term must be enough."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     term = leader.node.raft.term
     disks = SlowDisks(network, *sync_ms[: leader.slot], 0, *sync_ms[leader.slot :])
@@ -45,9 +50,11 @@ def test_a_dead_leader_is_replaced_on_slow_disks(sync_ms: tuple[int, int]) -> No
     assert network.leader().node.raft.term == term + 1
 
 
-def test_a_node_does_not_compete_with_a_candidate_that_is_still_saving_its_vote() -> None:
+def test_a_node_does_not_compete_with_a_candidate_that_is_still_saving_its_vote(
+    node_kind: Program,
+) -> None:
     """Four nodes have room for two candidates, which can split the vote again and again."""
-    network = founded(size=5)
+    network = founded(node_kind, size=5)
     leader = network.leader()
     peered, _ = leader.welcome()
     disks = SlowDisks(network, *[1_100] * 5)
@@ -61,8 +68,10 @@ def test_a_node_does_not_compete_with_a_candidate_that_is_still_saving_its_vote(
 
 
 @pytest.mark.parametrize(("others_ms", "within_s"), [(0, 3), (2_000, 20)])
-def test_a_leader_whose_disk_lags_far_behind_steps_down(others_ms: int, within_s: int) -> None:
-    network = founded()
+def test_a_leader_whose_disk_lags_far_behind_steps_down(
+    node_kind: Program, others_ms: int, within_s: int
+) -> None:
+    network = founded(node_kind)
     host = network.leader()
     peered, _ = host.welcome()
     network.settle()
@@ -74,8 +83,10 @@ def test_a_leader_whose_disk_lags_far_behind_steps_down(others_ms: int, within_s
     assert network.leader() is not host
 
 
-def test_a_leader_steps_down_if_all_disks_hang_so_that_leases_stand_still() -> None:
-    network = founded()
+def test_a_leader_steps_down_if_all_disks_hang_so_that_leases_stand_still(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
     host = network.leader()
     disks = SlowDisks(network, *[600_000] * 3)
     host.welcome()
@@ -85,8 +96,8 @@ def test_a_leader_steps_down_if_all_disks_hang_so_that_leases_stand_still() -> N
     assert host.node.raft.role == "follower"
 
 
-def test_leadership_is_transferred_on_slow_disks() -> None:
-    network = founded()
+def test_leadership_is_transferred_on_slow_disks(node_kind: Program) -> None:
+    network = founded(node_kind)
     host = network.leader()
     target = host.followers()[0]
     peered, _ = host.welcome()
@@ -100,9 +111,11 @@ def test_leadership_is_transferred_on_slow_disks() -> None:
 
 
 @pytest.mark.parametrize("sync_ms", [0, 2_000])
-def test_a_client_hears_from_a_leader_that_cannot_read_its_ping(sync_ms: int) -> None:
+def test_a_client_hears_from_a_leader_that_cannot_read_its_ping(
+    node_kind: Program, sync_ms: int
+) -> None:
     """Waiters get no reply, and the ping is stuck behind them."""
-    network = founded()
+    network = founded(node_kind)
     host = network.leader()
     peered, welcome = host.welcome()
     network.settle()

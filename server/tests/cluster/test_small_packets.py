@@ -60,9 +60,9 @@ def follow_leaders(network: Network, for_ns: int) -> tuple[list[int], int | None
 
 
 @pytest.mark.parametrize("size", [3, 5])
-def test_a_leader_whose_entries_do_not_arrive_gives_way(size: int) -> None:
+def test_a_leader_whose_entries_do_not_arrive_gives_way(node_kind: Program, size: int) -> None:
     """Its heartbeats still arrive, so plain Raft would keep a leader that commits nothing."""
-    network = founded(size)
+    network = founded(node_kind, size)
     old = network.leader()
     drop_large_messages(network, {old.slot})
     _, granted_ns = follow_leaders(network, 3 * SECOND)
@@ -71,8 +71,8 @@ def test_a_leader_whose_entries_do_not_arrive_gives_way(size: int) -> None:
     network.assert_replicas_agree()
 
 
-def test_five_nodes_get_past_two_leaders_whose_entries_do_not_arrive() -> None:
-    network = founded(size=5)
+def test_five_nodes_get_past_two_leaders_whose_entries_do_not_arrive(node_kind: Program) -> None:
+    network = founded(node_kind, size=5)
     slots = {network.leader().slot}
     drop_large_messages(network, slots)
     request_many_keys(network.leader())
@@ -82,8 +82,10 @@ def test_five_nodes_get_past_two_leaders_whose_entries_do_not_arrive() -> None:
     assert follow_leaders(network, 3 * SECOND)[1] is not None
 
 
-def test_a_leader_that_gave_way_is_passed_over_in_later_elections_and_transfers() -> None:
-    network = founded(size=5)
+def test_a_leader_that_gave_way_is_passed_over_in_later_elections_and_transfers(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind, size=5)
     old = network.leader()
     drop_large_messages(network, {old.slot})
     follow_leaders(network, 3 * SECOND)
@@ -103,8 +105,10 @@ def test_a_leader_that_gave_way_is_passed_over_in_later_elections_and_transfers(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("size", [3, 5])
-def test_leadership_changes_once_a_minute_if_every_link_is_broken(size: int) -> None:
-    network = founded(size)
+def test_leadership_changes_once_a_minute_if_every_link_is_broken(
+    node_kind: Program, size: int
+) -> None:
+    network = founded(node_kind, size)
     slots = set(range(size))
     drop_large_messages(network, slots)
     found, granted_ns = follow_leaders(network, 260 * SECOND)
@@ -117,8 +121,10 @@ def test_leadership_changes_once_a_minute_if_every_link_is_broken(size: int) -> 
     assert follow_leaders(network, SECOND)[1] is not None
 
 
-def test_a_leader_that_gave_way_returns_with_back_off_if_no_other_node_can_lead() -> None:
-    network = founded()
+def test_a_leader_that_gave_way_returns_with_back_off_if_no_other_node_can_lead(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
     old = network.leader()
     network.crash(old.followers()[0])
     drop_large_messages(network, {old.slot})
@@ -128,8 +134,8 @@ def test_a_leader_that_gave_way_returns_with_back_off_if_no_other_node_can_lead(
     assert 64 * SECOND < second < third - 4 * SECOND
 
 
-def test_one_follower_that_receives_nothing_does_not_depose_the_leader() -> None:
-    network = founded()
+def test_one_follower_that_receives_nothing_does_not_depose_the_leader(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     deaf, deliver = leader.followers()[0], network._deliver
     network._deliver = lambda m: (
@@ -141,8 +147,8 @@ def test_one_follower_that_receives_nothing_does_not_depose_the_leader() -> None
     assert leader.node.raft.cut_off == [deaf.node_id]
 
 
-def test_followers_with_hung_disks_do_not_count_as_cut_off() -> None:
-    network = founded()
+def test_followers_with_hung_disks_do_not_count_as_cut_off(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     term = leader.node.raft.term
     disks = SlowDisks(network, *(0 if host is leader else 12_000 for host in network.hosts))
@@ -153,8 +159,10 @@ def test_followers_with_hung_disks_do_not_count_as_cut_off() -> None:
     assert leader.node.raft.cut_off == []
 
 
-def test_followers_of_older_releases_that_report_no_progress_do_not_depose_the_leader() -> None:
-    network = founded()
+def test_followers_of_older_releases_that_report_no_progress_do_not_depose_the_leader(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
     leader, deliver = network.leader(), network._deliver
     network._deliver = lambda m: deliver(
         replace(m, received=None) if isinstance(m, HeartbeatReply) else m

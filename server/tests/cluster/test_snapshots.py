@@ -15,6 +15,7 @@ from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import Snapshot
 from ticketing_sim.program import Program
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import (
     MS,
     SECOND,
@@ -26,6 +27,7 @@ from tests.cluster.node_network import (
 from tests.cluster.peer_messages import LEADER, LeaderLog
 from tests.cluster.scripted_host import ScriptedHost
 from tests.cluster.workloads import acquire_keys
+from tests.programs.marks import only_python
 
 POLICY = SnapshotPolicy(entries=10, bytes=1 << 20, files=0, trailing=3)
 IN_SUBPROCESS = replace(POLICY, copy_cost=-1)
@@ -34,9 +36,10 @@ IN_SUBPROCESS = replace(POLICY, copy_cost=-1)
 
 @pytest.mark.parametrize("policy", [POLICY, IN_SUBPROCESS])
 def test_a_snapshot_is_made_after_enough_entries_and_compacts_the_log(
+    node_kind: Program,
     policy: SnapshotPolicy,
 ) -> None:
-    network, host = durable_server(policy)
+    network, host = durable_server(node_kind, policy)
     acquire_keys(network, host, clients=3)
     assert host.disk.snapshot is None
     acquire_keys(network, host, clients=10, first_client=100)
@@ -47,8 +50,8 @@ def test_a_snapshot_is_made_after_enough_entries_and_compacts_the_log(
     assert host.node.cluster_status().snapshot_index == raft.snapshot.index
 
 
-def test_the_log_kept_behind_a_snapshot_is_bounded_in_bytes() -> None:
-    network, host = durable_server(replace(POLICY, trailing=1000, trailing_bytes=400))
+def test_the_log_kept_behind_a_snapshot_is_bounded_in_bytes(node_kind: Program) -> None:
+    network, host = durable_server(node_kind, replace(POLICY, trailing=1000, trailing_bytes=400))
     acquire_keys(network, host, clients=20)
     raft = host.node.raft
     assert raft.snapshot is not None
@@ -60,8 +63,8 @@ def test_the_log_kept_behind_a_snapshot_is_bounded_in_bytes() -> None:
     acquire_keys(network, host, clients=1, first_client=50)
 
 
-def test_a_full_disk_causes_a_snapshot_that_frees_the_whole_log() -> None:
-    network, host = durable_server(replace(POLICY, entries=1000))
+def test_a_full_disk_causes_a_snapshot_that_frees_the_whole_log(node_kind: Program) -> None:
+    network, host = durable_server(node_kind, replace(POLICY, entries=1000))
     acquire_keys(network, host, clients=10)
     assert host.disk.snapshot is None
     applied = host.node.replica.index
@@ -77,10 +80,11 @@ def test_a_full_disk_causes_a_snapshot_that_frees_the_whole_log() -> None:
 
 @pytest.mark.parametrize("policy", [POLICY, IN_SUBPROCESS])
 def test_a_restart_from_a_snapshot_keeps_the_tickets_tokens_and_checksum(
+    node_kind: Program,
     policy: SnapshotPolicy,
 ) -> None:
     """REQ-DURABLE-KEEPS: the entries that granted these tickets are no longer in the log."""
-    network, host = durable_server(policy)
+    network, host = durable_server(node_kind, policy)
     last = acquire_keys(network, host, clients=15)
     cluster_id, tickets = host.node.cluster_id, host.node.table.counts().tickets
     assert host.disk.snapshot is not None
@@ -99,9 +103,9 @@ def test_a_restart_from_a_snapshot_keeps_the_tickets_tokens_and_checksum(
     assert host.disk.snapshot.index == host.node.replica.index
 
 
-def test_a_follower_behind_the_compacted_log_gets_the_snapshot() -> None:
+def test_a_follower_behind_the_compacted_log_gets_the_snapshot(node_kind: Program) -> None:
     """Raft, section 7: the leader has discarded the entries that this follower needs."""
-    network = founded(policy=POLICY)
+    network = founded(node_kind, policy=POLICY)
     leader = network.leader()
     lagging = leader.followers()[0]
     network.crash(lagging)
@@ -119,9 +123,9 @@ def test_a_follower_behind_the_compacted_log_gets_the_snapshot() -> None:
     network.assert_replicas_agree()
 
 
-def test_a_damaged_snapshot_is_refused_and_sent_again() -> None:
+def test_a_damaged_snapshot_is_refused_and_sent_again(node_kind: Program) -> None:
     """Installing it would replace the follower's log with a file that it can't start from."""
-    network = founded(policy=POLICY)
+    network = founded(node_kind, policy=POLICY)
     leader = network.leader()
     lagging = leader.followers()[0]
     network.isolate(lagging)
@@ -139,17 +143,20 @@ def test_a_damaged_snapshot_is_refused_and_sent_again() -> None:
     network.assert_replicas_agree()
 
 
-def test_a_bounded_log_is_compacted_however_large_the_last_snapshot_was() -> None:
-    network, host = durable_server(replace(IN_SUBPROCESS, files=1_000_000).within(1_000))
+@only_python("The Rust node drops payloads from memory instead of bounding its log.")
+def test_a_bounded_log_is_compacted_however_large_the_last_snapshot_was(node_kind: Program) -> None:
+    network, host = durable_server(node_kind, replace(IN_SUBPROCESS, files=1_000_000).within(1_000))
     acquire_keys(network, host, clients=60)
     log = host.node.raft.log
     assert sum(entry.size for entry in log.slice(log.base_index + 1, log.last_index)) <= 2_250
 
 
+@only_python("The Rust node drops payloads from memory instead of bounding its log.")
 def test_a_node_copies_its_table_if_the_log_outgrows_the_subprocess(
+    node_kind: Program,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    network, host = durable_server(replace(IN_SUBPROCESS, entries=1_000).within(1_000))
+    network, host = durable_server(node_kind, replace(IN_SUBPROCESS, entries=1_000).within(1_000))
     begun: list[int] = []
     with monkeypatch.context() as patch:
         patch.setattr(Host, "make_snapshot", lambda _, index: begun.append(index))
@@ -167,19 +174,21 @@ def test_a_node_copies_its_table_if_the_log_outgrows_the_subprocess(
     assert host.node.table.counts().tickets == 30
 
 
-def test_a_replay_with_another_checksum_stops_the_node() -> None:
+def test_a_replay_with_another_checksum_stops_the_node(node_kind: Program) -> None:
     """The table in memory and the stored log disagree, so one of them has the wrong holders."""
-    network, host = durable_server(IN_SUBPROCESS)
+    network, host = durable_server(node_kind, IN_SUBPROCESS)
     acquire_keys(network, host, clients=3)
-    host.node.replica.checksum = bytes(16)
     host.node.request_snapshot()
     host.turn()
-    network.settle()
+    ((_, index),) = network.making
+    file, _ = snapshot_file.make(None, host.disk.restored().entries, index)
+    host.node.snapshot_made(index, bytes(16), file, network.now)
+    host.turn()
     assert "but this node has" in host.stop
 
 
-def test_a_snapshot_that_failed_is_tried_again() -> None:
-    network, host = durable_server(IN_SUBPROCESS)
+def test_a_snapshot_that_failed_is_tried_again(node_kind: Program) -> None:
+    network, host = durable_server(node_kind, IN_SUBPROCESS)
     acquire_keys(network, host, clients=2)
     host.node.request_snapshot()
     host.turn()
@@ -192,10 +201,10 @@ def test_a_snapshot_that_failed_is_tried_again() -> None:
     assert host.disk.snapshot is not None
 
 
-def test_a_copied_snapshot_equals_a_replayed_one() -> None:
+def test_a_copied_snapshot_equals_a_replayed_one(node_kind: Program) -> None:
     files = []
     for policy in (POLICY, IN_SUBPROCESS):
-        network, host = durable_server(policy)
+        network, host = durable_server(node_kind, policy)
         acquire_keys(network, host, clients=3)
         host.node.request_snapshot()
         host.turn()
@@ -206,15 +215,15 @@ def test_a_copied_snapshot_equals_a_replayed_one() -> None:
     assert files[0] == files[1]
 
 
-def test_a_copied_snapshot_excludes_entries_applied_during_the_copy() -> None:
+def test_a_copied_snapshot_excludes_entries_applied_during_the_copy(node_kind: Program) -> None:
     """A restart would otherwise apply those entries twice."""
-    network, host = durable_server(POLICY)
+    network, host = durable_server(node_kind, POLICY)
     acquire_keys(network, host, clients=3)
     replica = host.node.replica
     index, image = replica.index, replica.dump()
     host.node.request_snapshot()
     host.turn()
-    assert host.node._snapshots.is_copying
+    assert host.is_copying
     acquire_keys(network, host, clients=2, first_client=20)
     assert host.disk.file is not None
     meta, copied = snapshot_file.decode(host.disk.file)
@@ -222,9 +231,9 @@ def test_a_copied_snapshot_excludes_entries_applied_during_the_copy() -> None:
     assert replica.index > index
 
 
-def test_nodes_take_their_snapshots_at_different_entries() -> None:
+def test_nodes_take_their_snapshots_at_different_entries(node_kind: Program) -> None:
     """Otherwise, all nodes would be slow at the same time."""
-    network = founded(policy=replace(POLICY, entries=30))
+    network = founded(node_kind, policy=replace(POLICY, entries=30))
     leader = network.leader()
     first: dict[int, int] = {}
     for client in range(1, 40):
@@ -236,10 +245,12 @@ def test_nodes_take_their_snapshots_at_different_entries() -> None:
     assert first[2] + 5 < first[1] < first[0] - 5
 
 
-def test_the_next_snapshot_waits_until_the_log_is_a_multiple_of_the_last_ones_size() -> None:
+def test_the_next_snapshot_waits_until_the_log_is_a_multiple_of_the_last_ones_size(
+    node_kind: Program,
+) -> None:
     made = []
     for files in (0, 1_000):
-        network, host = durable_server(replace(POLICY, files=files))
+        network, host = durable_server(node_kind, replace(POLICY, files=files))
         acquire_keys(network, host, clients=15)
         first = host.disk.snapshot
         assert first is not None
@@ -248,8 +259,10 @@ def test_the_next_snapshot_waits_until_the_log_is_a_multiple_of_the_last_ones_si
     assert made == [False, True]
 
 
-def test_a_snapshot_refused_on_a_full_disk_is_sent_again_when_there_is_space() -> None:
-    network = founded(policy=POLICY)
+def test_a_snapshot_refused_on_a_full_disk_is_sent_again_when_there_is_space(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind, policy=POLICY)
     leader = network.leader()
     lagging = leader.followers()[0]
     network.isolate(lagging)
@@ -270,9 +283,11 @@ def test_a_snapshot_refused_on_a_full_disk_is_sent_again_when_there_is_space() -
 
 
 @pytest.mark.parametrize("policy", [SnapshotPolicy(), SnapshotPolicy(copy_cost=-1)])
-def test_a_snapshot_waits_until_its_last_entry_is_synced(policy: SnapshotPolicy) -> None:
+def test_a_snapshot_waits_until_its_last_entry_is_synced(
+    node_kind: Program, policy: SnapshotPolicy
+) -> None:
     """A follower can apply entries before it has synced them, but the stored log lacks them."""
-    network = founded(policy=policy)
+    network = founded(node_kind, policy=policy)
     leader = network.leader()
     follower = leader.followers()[0]
     follower.syncs = False
@@ -291,6 +306,7 @@ def test_a_snapshot_waits_until_its_last_entry_is_synced(policy: SnapshotPolicy)
     assert follower.disk.snapshot is not None
 
 
+@starts_no_node
 def test_a_snapshot_file_round_trips_and_any_damaged_byte_or_truncation_is_refused() -> None:
     """FORMATS.md, "The snapshot": unnoticed damage could change who holds a key."""
     meta = Snapshot(
@@ -319,9 +335,10 @@ def test_a_snapshot_file_round_trips_and_any_damaged_byte_or_truncation_is_refus
         snapshot_file.encode(Snapshot(index=0, term=0, stamp=0, configuration=Configuration()), b"")
 
 
-def test_a_node_does_not_start_with_a_missing_or_mismatched_snapshot() -> None:
+@only_python("It calls the Python node's constructor with files that no store would return.")
+def test_a_node_does_not_start_with_a_missing_or_mismatched_snapshot(node_kind: Program) -> None:
     """It would apply its log to the wrong table."""
-    network, host = durable_server(POLICY)
+    network, host = durable_server(node_kind, POLICY)
     acquire_keys(network, host, clients=15)
     restored = host.disk.restored()
     settings = host.node.settings

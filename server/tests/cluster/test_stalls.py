@@ -14,8 +14,12 @@ from typing import Any
 import pytest
 from ticketing_server.cluster.effects import Interpreter
 from ticketing_server.protocol import constants_gen as c
+from ticketing_sim.program import Program
 
+from tests.cluster.marks import patches_the_server
 from tests.cluster.node_network import FOREVER, SECOND, Host, Network, founded
+
+pytestmark = patches_the_server
 
 TURN_CALLS_MAX = 20_000
 """The maximum number of function calls a node may make in one event loop iteration.
@@ -59,8 +63,8 @@ class Calls:
 class Attack:
     """A three-node cluster with one hostile client and one well-behaved client."""
 
-    def __init__(self) -> None:
-        self.network: Network = founded()
+    def __init__(self, node_kind: Program) -> None:
+        self.network: Network = founded(node_kind)
         self.leader: Host = self.network.leader()
         self.hostile, _ = self.leader.welcome(client=666)
         self.quiet, _ = self.leader.welcome(client=1)
@@ -212,9 +216,9 @@ _run_turn = Interpreter.run_turn
 
 @pytest.mark.parametrize("strike", ATTACKS, ids=lambda strike: strike.__name__)
 def test_no_turn_gets_long_and_others_are_answered(
-    strike: Callable[[Attack], None], monkeypatch: pytest.MonkeyPatch
+    node_kind: Program, strike: Callable[[Attack], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    attack = Attack()
+    attack = Attack(node_kind)
     calls = attack.calls
     monkeypatch.setattr(Interpreter, "run_turn", lambda *arguments: calls.run_turn(*arguments))
     strike(attack)

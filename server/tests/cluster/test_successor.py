@@ -12,6 +12,7 @@ from ticketing_server.raft.succession import NO_SUCCESSION, Succession
 from ticketing_server.storage import replaced, stop_files
 from ticketing_sim.program import Program
 
+from tests.cluster.marks import starts_no_node
 from tests.cluster.node_network import granted
 from tests.cluster.peer_messages import (
     CLUSTER,
@@ -48,6 +49,7 @@ def outcomes(one: PeerHello, other: PeerHello) -> list[str | None]:
     return [stop and stop.file for stop in (must_stop(one, other), must_stop(other, one))]
 
 
+@starts_no_node
 @pytest.mark.parametrize(("old_is_alone", "new_is_alone"), list(product([False, True], repeat=2)))
 def test_a_successor_in_use_stops_the_old_cluster(old_is_alone: bool, new_is_alone: bool) -> None:
     """FORMATS.md, "When two clusters meet": clients already rely on the successor's grants."""
@@ -55,6 +57,7 @@ def test_a_successor_in_use_stops_the_old_cluster(old_is_alone: bool, new_is_alo
     assert outcomes(old, new) == ["stopped-replaced", None]
 
 
+@starts_no_node
 @pytest.mark.parametrize("old_is_alone", [False, True])
 def test_an_unused_successor_gives_way(old_is_alone: bool) -> None:
     """FORMATS.md, "When two clusters meet": only the old cluster has grants to lose."""
@@ -62,6 +65,7 @@ def test_an_unused_successor_gives_way(old_is_alone: bool) -> None:
     assert outcomes(old, new) == [None, "stopped-gave-way"]
 
 
+@starts_no_node
 def test_a_successor_whose_second_voter_is_not_committed_waits() -> None:
     """That entry may or may not put the successor in use, so neither side can stop yet."""
     assert outcomes(
@@ -69,6 +73,7 @@ def test_a_successor_whose_second_voter_is_not_committed_waits() -> None:
     ) == [None, None]
 
 
+@starts_no_node
 @pytest.mark.parametrize("succession", [NO_SUCCESSION, UNUSED, UNUSED.in_use()])
 def test_a_lone_node_that_meets_an_older_release_stops_without_a_stop_file(
     succession: Succession,

@@ -7,6 +7,7 @@ from ticketing_server.cluster import entries
 from ticketing_server.protocol.constants_gen import ERROR_FORBIDDEN
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import NOOP
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import MS, SECOND, Host, Network, founded, granted
 from tests.cluster.rolling_upgrade import all_but_one_upgraded, make_leader, restart
@@ -31,9 +32,9 @@ def take_snapshot(network: Network, host: Host) -> None:
     assert host.disk.snapshot is not None
 
 
-def test_an_old_node_that_is_down_during_an_election_keeps_the_version() -> None:
+def test_an_old_node_that_is_down_during_an_election_keeps_the_version(node_kind: Program) -> None:
     """REQ-UPGRADE-ALL: the node would otherwise return to a log that it can't read."""
-    network, old = all_but_one_upgraded()
+    network, old = all_but_one_upgraded(node_kind)
     network.crash(old)
     make_leader(network, network.hosts[1])
     network.run(30 * SECOND)
@@ -42,9 +43,9 @@ def test_an_old_node_that_is_down_during_an_election_keeps_the_version() -> None
     assert versions(network) == [1, 1, 1]
 
 
-def test_the_last_upgrade_raises_the_version_with_one_transfer() -> None:
+def test_the_last_upgrade_raises_the_version_with_one_transfer(node_kind: Program) -> None:
     """REQ-UPGRADE-RISES: only a new term can raise the version, so the leader causes one."""
-    network, old = all_but_one_upgraded()
+    network, old = all_but_one_upgraded(node_kind)
     leader = network.leader()
     term = leader.node.raft.term
     peered, _ = leader.welcome()
@@ -60,8 +61,8 @@ def test_the_last_upgrade_raises_the_version_with_one_transfer() -> None:
     assert "table_version" in network.leader().events
 
 
-def test_a_transfer_that_fails_is_tried_again() -> None:
-    network, old = all_but_one_upgraded()
+def test_a_transfer_that_fails_is_tried_again(node_kind: Program) -> None:
+    network, old = all_but_one_upgraded(node_kind)
     leader = network.leader()
     restart(network, old)
     network.run(500 * MS)
@@ -78,8 +79,10 @@ def test_a_transfer_that_fails_is_tried_again() -> None:
     assert versions(network) == [2, 2, 2]
 
 
-def test_a_leader_that_dies_before_it_transfers_delays_the_rise_until_it_is_back() -> None:
-    network, old = all_but_one_upgraded()
+def test_a_leader_that_dies_before_it_transfers_delays_the_rise_until_it_is_back(
+    node_kind: Program,
+) -> None:
+    network, old = all_but_one_upgraded(node_kind)
     leader = network.leader()
     restart(network, old)
     network.crash(leader)
@@ -91,9 +94,9 @@ def test_a_leader_that_dies_before_it_transfers_delays_the_rise_until_it_is_back
 
 
 @pytest.mark.parametrize("source", ["log", "snapshot"])
-def test_the_version_never_falls(source: str) -> None:
+def test_the_version_never_falls(node_kind: Program, source: str) -> None:
     """REQ-UPGRADE-NEVERBACK: also after a restart, before anything has been applied."""
-    network, old = all_but_one_upgraded()
+    network, old = all_but_one_upgraded(node_kind)
     restart(network, old)
     network.run(5 * SECOND)
     assert versions(network) == [2, 2, 2]
@@ -109,9 +112,9 @@ def test_the_version_never_falls(source: str) -> None:
     assert logged_versions(network.leader())[-1] == 2
 
 
-def test_an_old_node_cannot_join_after_the_rise() -> None:
+def test_an_old_node_cannot_join_after_the_rise(node_kind: Program) -> None:
     """REQ-UPGRADE-NEVERBACK: it would acknowledge entries that it can't apply."""
-    network = founded()
+    network = founded(node_kind)
     lost = network.leader().followers()[0]
     network.crash(lost)
     network.old.add(lost.slot)
@@ -123,8 +126,8 @@ def test_an_old_node_cannot_join_after_the_rise() -> None:
     assert joining.node.raft.is_voter
 
 
-def test_an_old_learner_keeps_the_version_and_a_new_one_raises_it() -> None:
-    network, old = all_but_one_upgraded()
+def test_an_old_learner_keeps_the_version_and_a_new_one_raises_it(node_kind: Program) -> None:
+    network, old = all_but_one_upgraded(node_kind)
     network.crash(old)
     joining = network.replace(old.slot, 200)
     network.run(30 * SECOND)
@@ -137,8 +140,10 @@ def test_an_old_learner_keeps_the_version_and_a_new_one_raises_it() -> None:
     assert versions(network) == [2, 2, 2]
 
 
-def test_a_rise_that_was_never_committed_does_not_lock_the_old_release_out() -> None:
-    network, last = all_but_one_upgraded()
+def test_a_rise_that_was_never_committed_does_not_lock_the_old_release_out(
+    node_kind: Program,
+) -> None:
+    network, last = all_but_one_upgraded(node_kind)
     restart(network, last)
     while not (risen := [h for h in network.hosts if h.node.table_versions == (2, 2)]):
         if not network.step():
@@ -161,8 +166,8 @@ def test_a_rise_that_was_never_committed_does_not_lock_the_old_release_out() -> 
     assert versions(network) == [1, 1, 1]
 
 
-def test_an_old_follower_gets_an_image_that_it_can_read() -> None:
-    network, old = all_but_one_upgraded()
+def test_an_old_follower_gets_an_image_that_it_can_read(node_kind: Program) -> None:
+    network, old = all_but_one_upgraded(node_kind)
     leader = network.leader()
     take_snapshot(network, leader)
     assert next(leader.node.table.pieces())[0] == 1
@@ -173,10 +178,10 @@ def test_an_old_follower_gets_an_image_that_it_can_read() -> None:
 
 @pytest.mark.parametrize(("old", "version"), [((), 2), ((0,), 1), ((2,), 1)])
 def test_a_new_cluster_starts_with_the_version_of_its_founders(
-    old: tuple[int, ...], version: int
+    node_kind: Program, old: tuple[int, ...], version: int
 ) -> None:
     """The first leader needn't be connected to every node."""
-    network = Network(size=3, old=old)
+    network = Network(node_kind, size=3, old=old)
     network.connect()
     network.settle()
     network.crash(network.hosts[0])
@@ -184,16 +189,18 @@ def test_a_new_cluster_starts_with_the_version_of_its_founders(
     assert logged_versions(network.leader()) == [version]
 
 
-def test_a_durable_server_raises_the_version_at_its_first_start() -> None:
-    network = founded(size=1, old=(0,))
+def test_a_durable_server_raises_the_version_at_its_first_start(node_kind: Program) -> None:
+    network = founded(node_kind, size=1, old=(0,))
     assert versions(network) == [1]
     restart(network, network.hosts[0])
     assert logged_versions(network.hosts[0]) == [1, 2]
 
 
-def test_an_old_durable_server_refuses_a_restricted_secret_before_its_first_term() -> None:
+def test_an_old_durable_server_refuses_a_restricted_secret_before_its_first_term(
+    node_kind: Program,
+) -> None:
     """REQ-UPGRADE-RESTRICTED: table version 1 would ignore the secret's prefix."""
-    (host,) = Network(size=1, old=[0]).hosts
+    (host,) = Network(node_kind, size=1, old=[0]).hosts
     host.syncs = False
     host.node.serving.configure(Limits(), (Named("team", SECRET, b"team/"),), host.now)
     ((name, error),) = host.greet(version=5).take()

@@ -12,9 +12,11 @@ from ticketing_server.admin.service.node_access import DriverNodeAccess
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.web.health import health
 from ticketing_server.web.metrics import ServerState
+from ticketing_sim.program import Program
 
 from tests.cluster.node_network import SECOND, Host
 from tests.cluster.rolling_upgrade import all_but_one_upgraded, restart
+from tests.programs.marks import only_python
 
 
 def shown(host: Host) -> tuple[str, str]:
@@ -31,8 +33,9 @@ def shown(host: Host) -> tuple[str, str]:
     return headline, line.removeprefix("table version").strip()
 
 
-def test_a_node_that_is_old_or_down_is_named_until_the_version_rises() -> None:
-    network, old = all_but_one_upgraded()
+@only_python("It passes the node to the Python server's admin service and console.")
+def test_a_node_that_is_old_or_down_is_named_until_the_version_rises(node_kind: Program) -> None:
+    network, old = all_but_one_upgraded(node_kind)
     for host in network.hosts[:2]:
         headline, line = shown(host)
         assert headline.endswith("The upgrade waits for node 2.")

@@ -11,11 +11,15 @@ from ticketing_server.cluster.leadership import UNKNOWN_SLOT
 from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.protocol import constants_v3_gen as v3
 from ticketing_server.raft.messages import Append
+from ticketing_sim.program import Program
 from ticketing_spec import load_spec
 from ticketing_spec.codec import decode, encode, mac, split
 
+from tests.cluster.marks import uses_version_3
 from tests.cluster.node_network import MS, SECOND, Host, founded
 from tests.dispatcher.dispatcher_driver import SECRET
+
+pytestmark = uses_version_3
 
 SPEC = load_spec("version3")
 
@@ -60,9 +64,9 @@ class Version3Client:
         return [decode(SPEC, "server", frame) for frame in frames]
 
 
-def test_a_follower_answers_with_moved() -> None:
+def test_a_follower_answers_with_moved(node_kind: Program) -> None:
     """REQ-V3-MOVED: a follower redirects a request by replying with the leader's slot."""
-    network = founded()
+    network = founded(node_kind)
     leader = network.leader()
     client = Version3Client(leader.followers()[0])
     client.acquire(5)
@@ -70,8 +74,8 @@ def test_a_follower_answers_with_moved() -> None:
     assert client.close == "no"
 
 
-def test_the_leader_serves_through_the_log() -> None:
-    network = founded()
+def test_the_leader_serves_through_the_log(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     client = Version3Client(leader)
     client.acquire(1)
@@ -86,13 +90,13 @@ def test_the_leader_serves_through_the_log() -> None:
     network.assert_replicas_agree()
 
 
-def test_a_deposed_leader_answers_pending_requests_with_indeterminate() -> None:
+def test_a_deposed_leader_answers_pending_requests_with_indeterminate(node_kind: Program) -> None:
     """REQ-V3-LEAD: a deposed leader reports that pending requests have unknown outcomes.
 
     It sends an `I` frame for each such request, followed by a leader (`L`) frame. The connection
     stays open.
     """
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     holder, client = Version3Client(old), Version3Client(old)
     holder.acquire(1)
@@ -126,8 +130,8 @@ def test_a_deposed_leader_answers_pending_requests_with_indeterminate() -> None:
     )
 
 
-def test_an_open_connection_is_served_once_its_node_is_elected() -> None:
-    network = founded()
+def test_an_open_connection_is_served_once_its_node_is_elected(node_kind: Program) -> None:
+    network = founded(node_kind)
     old = network.leader()
     target = old.followers()[1]
     client = Version3Client(target)
@@ -148,8 +152,8 @@ def test_an_open_connection_is_served_once_its_node_is_elected() -> None:
     network.assert_replicas_agree()
 
 
-def test_a_drain_answers_proposed_requests_and_refuses_waiters() -> None:
-    network = founded()
+def test_a_drain_answers_proposed_requests_and_refuses_waiters(node_kind: Program) -> None:
+    network = founded(node_kind)
     leader = network.leader()
     holder, client = Version3Client(leader), Version3Client(leader)
     holder.acquire(1)
@@ -168,9 +172,11 @@ def test_a_drain_answers_proposed_requests_and_refuses_waiters() -> None:
     assert client.close == "linger"
 
 
-def test_a_request_refused_as_the_leader_steps_down_is_not_also_indeterminate() -> None:
+def test_a_request_refused_as_the_leader_steps_down_is_not_also_indeterminate(
+    node_kind: Program,
+) -> None:
     """REQ-V3-LEAD covers only unanswered requests. This one would otherwise get two replies."""
-    network = founded()
+    network = founded(node_kind)
     old = network.leader()
     client = Version3Client(old)
     client.acquire(1, wait_s=200)
@@ -191,8 +197,10 @@ def test_a_request_refused_as_the_leader_steps_down_is_not_also_indeterminate() 
     ]
 
 
-def test_a_half_closed_connection_gets_its_committed_grant_when_the_leader_steps_down() -> None:
-    network = founded()
+def test_a_half_closed_connection_gets_its_committed_grant_when_the_leader_steps_down(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
     old = network.leader()
     client = Version3Client(old)
     network.settle()

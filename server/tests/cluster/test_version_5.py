@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from ticketing_server.protocol import constants_gen as c
+from ticketing_sim.program import Program
 from ticketing_spec.codec import decode_holders, encode
 
 from tests.cluster.node_network import SECOND, Network, founded, granted
@@ -29,8 +30,8 @@ def restrict(network: Network, prefix: bytes = b"team/") -> None:
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_a_semaphore_and_its_labels_reach_every_node(size: int) -> None:
-    network = founded(size)
+def test_a_semaphore_and_its_labels_reach_every_node(node_kind: Program, size: int) -> None:
+    network = founded(node_kind, size)
     leader = network.leader()
     peered, _ = leader.welcome(version=5, label=LABEL)
     asked = [frame("acquire_limited", number, limit=2) for number in (1, 2, 3)]
@@ -46,9 +47,9 @@ def test_a_semaphore_and_its_labels_reach_every_node(size: int) -> None:
 @pytest.mark.parametrize("name", ["acquire_limited", "inspect"])
 @pytest.mark.parametrize("old", [(), (2,)])
 def test_a_version_4_connection_cannot_send_version_5_requests(
-    name: str, old: tuple[int, ...]
+    node_kind: Program, name: str, old: tuple[int, ...]
 ) -> None:
-    network = founded(old=old)
+    network = founded(node_kind, old=old)
     leader = network.leader()
     peered, _ = leader.welcome(version=4)
     leader.feed(peered, frame(name, 1, **({} if name == "inspect" else {"limit": 2})))
@@ -57,9 +58,9 @@ def test_a_version_4_connection_cannot_send_version_5_requests(
 
 
 @pytest.mark.parametrize("read_bytes", [1, 1000])
-def test_nothing_new_is_logged_while_a_node_is_old(read_bytes: int) -> None:
+def test_nothing_new_is_logged_while_a_node_is_old(node_kind: Program, read_bytes: int) -> None:
     """REQ-UPGRADE-PENDING: the requests around a refused one go on."""
-    network = founded(old=(2,))
+    network = founded(node_kind, old=(2,))
     leader = network.leader()
     peered, _ = leader.welcome(version=5, label=LABEL)
     data = frame("acquire", 1, b"a") + frame("acquire_limited", 2, limit=2)
@@ -76,24 +77,26 @@ def test_nothing_new_is_logged_while_a_node_is_old(read_bytes: int) -> None:
     network.assert_replicas_agree()
 
 
-def test_a_restricted_secret_is_refused_while_a_node_is_old() -> None:
+def test_a_restricted_secret_is_refused_while_a_node_is_old(node_kind: Program) -> None:
     """REQ-UPGRADE-RESTRICTED: a follower doesn't send it on to a leader that may be old."""
-    network = founded(old=(2,))
+    network = founded(node_kind, old=(2,))
     restrict(network)
     for host in network.hosts:
         code, text = error(host.greet(secret=TEAM))
         assert (code, "upgraded" in text) == (c.ERROR_FORBIDDEN, True)
 
 
-def test_a_node_that_does_not_know_the_table_version_admits_a_restricted_secret() -> None:
-    network = Network(size=3)
+def test_a_node_that_does_not_know_the_table_version_admits_a_restricted_secret(
+    node_kind: Program,
+) -> None:
+    network = Network(node_kind, size=3)
     restrict(network)
     assert network.hosts[0].welcome(secret=TEAM)[1]["role"] == c.ROLE_UNKNOWN
 
 
-def test_every_node_applies_a_prefix_and_a_new_rule_ends_the_connection() -> None:
+def test_every_node_applies_a_prefix_and_a_new_rule_ends_the_connection(node_kind: Program) -> None:
     """REQ-ACCESS-PREFIX, REQ-ACCESS-RELOAD: a follower without the prefix would grant the key."""
-    network = founded()
+    network = founded(node_kind)
     restrict(network)
     leader = network.leader()
     peered, _ = leader.welcome(secret=TEAM)

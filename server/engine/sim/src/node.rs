@@ -2,6 +2,7 @@
 //! disk and network, and gets the node's I/O back as a list of calls.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
 use std::sync::mpsc::{channel, Receiver};
@@ -28,7 +29,9 @@ use crate::directory::{io_error, PyDirectory};
 use crate::recorder::{Call, Recorder};
 use crate::store::{refill, PyStore};
 use crate::values::{field, As, Object};
-use crate::views::{RaftView, ReplicaView};
+use crate::views::{
+    CountersView, LogUsageView, RaftView, ReadinessView, RedirectsView, ReplicaView, StatusView,
+};
 use crate::{entropy_of, guarded};
 
 /// The simulator's tables are small, and their copies must still take several turns.
@@ -202,6 +205,55 @@ impl PyNode {
         (counts.same.values().sum(), counts.different.values().sum())
     }
 
+    #[getter]
+    fn differences(&self) -> BTreeMap<u8, u64> {
+        self.node
+            .borrow()
+            .comparisons()
+            .different
+            .clone()
+            .into_iter()
+            .collect()
+    }
+
+    #[getter]
+    fn readiness(&self) -> ReadinessView {
+        ReadinessView(self.node.clone())
+    }
+
+    #[getter]
+    fn redirects(&self) -> RedirectsView {
+        RedirectsView(self.node.clone())
+    }
+
+    #[getter]
+    fn log_usage(&self) -> LogUsageView {
+        LogUsageView(self.node.clone())
+    }
+
+    #[getter]
+    fn full_cause(&self) -> String {
+        self.node.borrow().serving.mode.full_cause.clone()
+    }
+
+    #[getter]
+    fn is_making_snapshot(&self) -> bool {
+        self.node.borrow().is_making_snapshot()
+    }
+
+    #[getter]
+    fn reserved_bytes(&self) -> Option<usize> {
+        self.node.borrow().reserved_bytes()
+    }
+
+    fn cluster_status(&self) -> StatusView {
+        StatusView(self.node.clone())
+    }
+
+    fn counters(&self) -> CountersView {
+        CountersView(self.node.clone())
+    }
+
     fn hello(&self) -> PyResult<As<PeerHello>> {
         self.run(|node| As(node.hello()))
     }
@@ -277,6 +329,10 @@ impl PyNode {
         self.run(|node| node.disk_full(is_full, DISK_FULL, now_ns))
     }
 
+    fn log_gone(&self, now_ns: u64) -> PyResult<()> {
+        self.run(|node| node.log_gone(now_ns))
+    }
+
     fn read_entries(&self, first: u64, last: u64, limit_bytes: usize) -> PyResult<()> {
         let result = self
             .directory
@@ -310,6 +366,11 @@ impl PyNode {
     fn snapshot_stored(&mut self, snapshot: As<Snapshot>, now_ns: u64) {
         self.interpreter
             .snapshot_written(&mut self.node.borrow_mut(), &snapshot.0, true, now_ns);
+    }
+
+    fn snapshot_not_stored(&mut self, snapshot: As<Snapshot>, now_ns: u64) {
+        self.interpreter
+            .snapshot_written(&mut self.node.borrow_mut(), &snapshot.0, false, now_ns);
     }
 
     fn file_of(&self, snapshot: As<Snapshot>) -> Option<Vec<u8>> {
@@ -376,6 +437,10 @@ impl PyNode {
 
     fn force_release(&self, key: &[u8], token: u64) -> PyResult<bool> {
         self.run(|node| node.serving.mode.force_release(key, token))
+    }
+
+    fn check_held_keys(&self) -> PyResult<()> {
+        self.run(|node| node.serving.mode.check_held_keys())
     }
 
     // Clients
