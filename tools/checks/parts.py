@@ -141,6 +141,13 @@ def sweep(name: str, words: str = "") -> Part:
     )
 
 
+def fuzz_rust(group: str, slots: int = 1) -> Part:
+    """Return a part that runs a group of fuzz targets in Rust. libFuzzer itself is in C++."""
+    line = f"python -m ticketing_fuzz --only={group}"
+    part = run(f"fuzz/{group}", line, imports="server/fuzz", slots=slots)
+    return replace(part, missing=lacks("cargo") or lacks("c++"))
+
+
 def exit_hook(program: str) -> Part:
     """Return a part that tests the Python client's exit hook with another interpreter."""
     own = f".nox/{program}/bin/python"

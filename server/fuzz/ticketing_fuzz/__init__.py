@@ -1,2 +1,2 @@
 """Fuzz targets for all data that a server reads from the network or from disk. `./nox -s fuzz` runs
-the targets."""
+these targets, and those of `ticketingd` and the Rust client."""

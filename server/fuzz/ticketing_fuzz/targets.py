@@ -1,4 +1,4 @@
-"""The list of all fuzz targets."""
+"""The list of the Python server's fuzz targets."""
 
 from __future__ import annotations
 

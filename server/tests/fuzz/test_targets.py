@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from ticketing_fuzz.__main__ import REGRESSIONS, regressions
+from ticketing_fuzz.__main__ import ALL_TARGETS, REGRESSIONS, regressions
 from ticketing_fuzz.steps import pack, unpack
 from ticketing_fuzz.targets import TARGETS
 
@@ -24,7 +24,7 @@ def test_every_target_passes_its_known_inputs(name: str) -> None:
 
 
 def test_every_regression_has_its_target() -> None:
-    assert {path.name for path in REGRESSIONS.iterdir() if path.is_dir()} <= set(TARGETS)
+    assert {path.name for path in REGRESSIONS.iterdir() if path.is_dir()} <= set(ALL_TARGETS)
 
 
 def test_any_bytes_decode_to_a_list_of_steps() -> None:

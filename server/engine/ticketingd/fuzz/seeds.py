@@ -1,7 +1,8 @@
-"""Writes the cases in `spec/certificates.toml` as the first inputs of the fuzzer `certificates`."""
+"""Writes the cases in `spec/certificates.toml` to a folder, as seeds for `certificates`."""
 
 from __future__ import annotations
 
+import sys
 import tomllib
 from pathlib import Path
 from string import Formatter
@@ -19,8 +20,7 @@ def ders(template: str, made: dict[str, Certificate]) -> list[bytes]:
     return [made[name].der + bytes.fromhex(TRUST_SETTINGS.get(form, "")) for name, form in named]
 
 
-def main() -> None:
-    folder = CRATE / "fuzz/corpus/certificates"
+def main(folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     cases = tomllib.loads((CRATE.parents[2] / "spec/certificates.toml").read_text())
     for name, case in cases.items():
@@ -34,4 +34,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(Path(sys.argv[1]))

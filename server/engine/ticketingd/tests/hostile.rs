@@ -1,10 +1,14 @@
 //! Runs the checks of the fuzz targets on mutations of valid input. This needs no fuzzer.
+//!
+//! If `FUZZ_CORPUS` names a folder, the tests also write the valid inputs there, for the fuzzer to
+//! start from.
 
 #[cfg(unix)]
 #[path = "../fuzz/admin_checks.rs"]
 mod admin_checks;
 #[path = "../fuzz/checks.rs"]
 mod checks;
+mod fuzz_seeds;
 #[path = "../fuzz/peer_checks.rs"]
 mod peer_checks;
 mod peer_vectors;
@@ -41,6 +45,7 @@ fn the_handshake_and_what_follows() {
     for (version, more) in [(4, &[][..]), (5, &sharing)] {
         let hello = [&[b'H', 0, 0x3e, version][..], &[7; 60], b"x"].concat();
         let valid = [&[0x85][..], &hello, &set, more, b"P\0\x0812345678"].concat();
+        fuzz_seeds::save("handshake", &valid);
         let welcomed = mutations(&valid, 5_000)
             .filter(|data| checks::handshake(data))
             .count();
@@ -59,6 +64,8 @@ fn the_frames_of_peers() {
         mutations(&valid, 2_000)
             .for_each(|data| _ = peer_checks::frames(&data[..data.len().saturating_sub(4)]));
         let whole = [&[0x05][..], &wire, &wire].concat();
+        fuzz_seeds::save("peers", &valid[..valid.len() - 4]);
+        fuzz_seeds::save("peers", &whole);
         let read = mutations(&whole, 500)
             .filter(|data| peer_checks::frames(data) == 2)
             .count();
@@ -70,6 +77,7 @@ fn the_frames_of_peers() {
 fn the_handshake_of_peers() {
     for (id, wire, _) in peer_vectors::named("handshake/") {
         let card = &peer_vectors::split(&wire)[4].1[32..];
+        fuzz_seeds::save("peers", card);
         let admitted = mutations(card, 2_000)
             .filter(|card| peer_checks::card(card))
             .count();
@@ -85,6 +93,7 @@ fn the_handshake_of_peers() {
 #[test]
 fn http_requests() {
     let valid = b"GET /metrics?a=b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
+    fuzz_seeds::save("http", valid);
     let answered = mutations(valid, 20_000)
         .filter(|data| checks::http(data))
         .count();
@@ -134,6 +143,7 @@ fn admin_calls() {
         );
         let valid = [&[0x85], head.as_bytes(), body].concat();
         assert_eq!(admin_checks::admin(&valid), Some(status), "{name}");
+        fuzz_seeds::save("admin", &valid);
         let same = mutations(&valid, count)
             .filter(|data| admin_checks::admin(data) == Some(status))
             .count();

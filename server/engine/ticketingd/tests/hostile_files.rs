@@ -4,12 +4,12 @@
 //! `MUTATIONS` sets how many inputs each test tries. If `FUZZ_CORPUS` names a folder, the tests
 //! also write the valid inputs there, for the fuzzer to start from.
 
+mod fuzz_seeds;
 #[path = "../fuzz/stored/mod.rs"]
 mod stored;
 
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
-use std::path::Path;
 
 use stored::{Outcome, VALID};
 
@@ -66,17 +66,12 @@ fn mutation(valid: &[u8], seed: usize) -> Vec<u8> {
 }
 
 fn mutate(target: &str, check: fn(&[u8]) -> Outcome, files: &[Vec<u8>]) {
-    for (number, input) in files
+    for input in files
         .iter()
         .flat_map(|file| [0, 1].map(|control| [&[control], &file[..]].concat()))
-        .enumerate()
     {
         assert_eq!(check(&input), Outcome::Served);
-        if let Some(corpus) = std::env::var_os("FUZZ_CORPUS") {
-            let folder = Path::new(&corpus).join(target);
-            std::fs::create_dir_all(&folder).unwrap();
-            std::fs::write(folder.join(format!("valid-{number}")), input).unwrap();
-        }
+        fuzz_seeds::save(target, &input);
     }
     let count = std::env::var("MUTATIONS").map_or(MUTATIONS, |text| {
         text.parse().expect("a number in MUTATIONS")
