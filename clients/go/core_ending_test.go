@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -155,7 +154,7 @@ func TestReconnectsToAFlappingServerAreRateLimited(t *testing.T) {
 		}
 		r.welcome(wire.RoleStandalone, "")
 		id := r.sent()[0].fields["request_id"]
-		r.reply("extended", codec.Fields{"request_id": id, "lease_ms": uint64(3_600_000)})
+		r.reply("extended", frameFields{"request_id": id, "lease_ms": uint64(3_600_000)})
 	}
 	if count := len(r.connects); count < 150 || count > 250 {
 		t.Fatalf("got %d connections in 10s, want 150 to 250", count)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -18,7 +17,7 @@ func TestASilentServerIsPingedOnceAndThenDisconnected(t *testing.T) {
 	r.expectSent()
 	r.pass(time.Millisecond)
 	r.expectSent("ping echo=0")
-	r.reply("ping", codec.Fields{"echo": uint64(0)})
+	r.reply("ping", frameFields{"echo": uint64(0)})
 	r.pass(4999 * time.Millisecond)
 	r.expectSent() // There has been traffic in both directions.
 	r.pass(time.Millisecond)
@@ -35,7 +34,7 @@ func TestAPingIsSentEvenWhileFramesArrive(t *testing.T) {
 	r := readyRig(t)
 	for range 4 {
 		r.pass(1200 * time.Millisecond)
-		r.reply("dropped", codec.Fields{"token": uint64(99), "reason": uint64(wire.DropOperator)})
+		r.reply("dropped", frameFields{"token": uint64(99), "reason": uint64(wire.DropOperator)})
 	}
 	r.pass(200 * time.Millisecond)
 	r.expectSent("ping echo=0")
@@ -165,7 +164,7 @@ func TestALeaderlessNodeIsLeftOnTimeoutOrRedirect(t *testing.T) {
 		t.Fatalf("got attempts %v, want %v second", r.connects, hostB)
 	}
 	r.welcome(wire.RoleUnknown, "")
-	r.reply("leader", codec.Fields{"leader": []byte(hostA.String())})
+	r.reply("leader", frameFields{"leader": []byte(hostA.String())})
 	if r.connects[2] != hostA {
 		t.Fatalf("got attempts %v, want %v third", r.connects, hostA) // An endpoint named in an L frame gets one more try.
 	}
@@ -180,7 +179,7 @@ func TestARedirectReconnectsAndResends(t *testing.T) {
 		r := readyRig(t)
 		_, c := r.acquire(acquireOptions{}, "k")
 		r.sent()
-		r.reply("leader", codec.Fields{"leader": []byte(named)})
+		r.reply("leader", frameFields{"leader": []byte(named)})
 		want := hostA
 		if named == leader.String() {
 			want = leader
@@ -293,7 +292,7 @@ func TestAnInvalidHandshakeFailsOpen(t *testing.T) {
 
 // If a server sends invalid data, the client drops the connection but does not shut down.
 func TestAProtocolViolationDropsOnlyTheConnection(t *testing.T) {
-	id := func(n uint64) codec.Fields { return codec.Fields{"request_id": n} }
+	id := func(n uint64) frameFields { return frameFields{"request_id": n} }
 	for what, send := range map[string]func(r *rig){
 		"an unknown op":        func(r *rig) { r.receive([]byte{'?'}) },
 		"a long frame":         func(r *rig) { r.receive([]byte{'T', 0, 9}) },
@@ -302,13 +301,13 @@ func TestAProtocolViolationDropsOnlyTheConnection(t *testing.T) {
 		"a second reply":       func(r *rig) { r.replyWithID("timed_out", 1); r.replyWithID("timed_out", 1) },
 		"a second welcome":     func(r *rig) { r.reply("welcome", r.welcomeFields(wire.RoleStandalone, 5, "")) },
 		"token 0":              func(r *rig) { r.granted(1, 0, 0) },
-		"a ping never sent":    func(r *rig) { r.reply("ping", codec.Fields{"echo": uint64(0)}) },
+		"a ping never sent":    func(r *rig) { r.reply("ping", frameFields{"echo": uint64(0)}) },
 		"an unknown reason":    func(r *rig) { r.receive([]byte{'D', 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 9}) },
 		"an unknown code":      func(r *rig) { r.receive([]byte{'E', 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 99}) },
 		"auth about a request": func(r *rig) { r.failed(1, wire.ErrorAuthFailed, "") },
 		"forbidden about none": func(r *rig) { r.failed(0, wire.ErrorForbidden, "") },
 		"a leader that is none": func(r *rig) {
-			r.reply("leader", codec.Fields{"leader": []byte("nowhere")})
+			r.reply("leader", frameFields{"leader": []byte("nowhere")})
 		},
 		"an acquire after its cancel was answered": func(r *rig) {
 			r.core.abandon(r.core.requests.pending[1], r.now)
@@ -361,7 +360,7 @@ func TestInputFromAnOldConnectionIsIgnored(t *testing.T) {
 	_, c := r.acquire(acquireOptions{}, "k")
 	r.sent()
 	r.reconnect()
-	frame, _ := codec.Encode("server", "granted", codec.Fields{"request_id": uint64(1), "token": uint64(9), "waited_ms": uint64(0)})
+	frame := encodeReply(t, "granted", frameFields{"request_id": uint64(1), "token": uint64(9), "waited_ms": uint64(0)})
 	r.core.receive(old, frame, r.now)
 	r.core.disconnected(old, newError(KindConnection, "late"), r.now)
 	r.run()

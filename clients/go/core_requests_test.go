@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -38,7 +37,7 @@ func TestTheDefaultLeaseIsRenewedAutomatically(t *testing.T) {
 	r.expectSent()
 	r.pass(time.Second)
 	r.expectSent("extend key=k lease_ms=30000 request_id=2 token=7")
-	r.reply("extended", codec.Fields{"request_id": uint64(2), "lease_ms": uint64(30000)})
+	r.reply("extended", frameFields{"request_id": uint64(2), "lease_ms": uint64(30000)})
 	if got, want := r.kinds(), "connected granted extended"; got != want {
 		t.Fatalf("got events %q, want %q", got, want)
 	}
@@ -194,7 +193,7 @@ func TestCancellationLeavesNoWaiterOrTicket(t *testing.T) {
 	}
 	r.expectSent("ping echo=6")
 	r.core.abandon(ping, r.now)
-	r.reply("ping", codec.Fields{"echo": uint64(6)})
+	r.reply("ping", frameFields{"echo": uint64(6)})
 	r.expectSent()
 }
 
@@ -219,7 +218,7 @@ func TestPingSucceedsAndWaitingForAnOwnKeyWarns(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.expectSent("ping echo=1")
-	r.reply("ping", codec.Fields{"echo": uint64(1)})
+	r.reply("ping", frameFields{"echo": uint64(1)})
 	r.succeeded(c)
 	r.hold("k", 60_000, 3)
 	r.acquire(acquireOptions{}, "k")

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -52,9 +51,7 @@ func TestAScoutTriesTheOtherAddressesOfAName(t *testing.T) {
 	if slices.Contains(r.disconnects, own) {
 		t.Fatal("the client left before it knew of another leader")
 	}
-	var err error
-	_, r.hello, err = codec.Decode("client", r.scoutHellos[0])
-	must(t, err)
+	r.hello = decodeRequest(t, r.scoutHellos[0]).fields
 	r.reply("welcome", r.welcomeFields(wire.RoleFollower, 2, leader.String()))
 	if !slices.Equal(r.addresses[2:], []string{"", "10.0.0.2", "10.0.0.3", leader.host}) || !slices.Contains(r.disconnects, own) {
 		t.Fatalf("got addresses %q and disconnects %v, want the other addresses, then the leader, and a disconnect of %d",

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -35,8 +34,8 @@ func holderEntry(token uint64, limit uint16, label string) []byte {
 	return append(append(binary.BigEndian.AppendUint32(entry, 1500), byte(len(label))), label...)
 }
 
-func holdersFields(id uint64, oldest []byte) codec.Fields {
-	return codec.Fields{"request_id": id, "holders": uint64(40), "waiters": uint64(2), "paused_ms": uint64(250), "oldest": oldest}
+func holdersFields(id uint64, oldest []byte) frameFields {
+	return frameFields{"request_id": id, "holders": uint64(40), "waiters": uint64(2), "paused_ms": uint64(250), "oldest": oldest}
 }
 
 // REQ-ARGS-LIMITSENT REQ-VERSION-HIGHEST
@@ -131,8 +130,7 @@ func TestInspectIsResentAndDecoded(t *testing.T) {
 	r := readyRig(t, func(s *coreSettings) { s.keyPrefix = "team/" })
 	_, c := r.inspect("k")
 	r.expectSent("inspect key=team/k request_id=1")
-	spoilt, err := codec.Encode("server", "holders", holdersFields(1, holderEntry(7, 1, "x")))
-	must(t, err)
+	spoilt := encodeReply(t, "holders", holdersFields(1, holderEntry(7, 1, "x")))
 	spoilt[len(spoilt)-1] = '\n'
 	r.receive(spoilt)
 	r.dropped("a control character in a label")

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -20,7 +19,7 @@ func TestAGrantAfterALongWaitIsConfirmed(t *testing.T) {
 	r.waits(c)
 	r.expectSent("extend key=k lease_ms=100 request_id=2 token=7")
 	queued := r.now
-	r.reply("extended", codec.Fields{"request_id": uint64(2), "lease_ms": uint64(80)})
+	r.reply("extended", frameFields{"request_id": uint64(2), "lease_ms": uint64(80)})
 	ticket := r.succeeded(c).ticket
 	if want := queued + 80*nsPerMs - 160_000; ticket.expiresNs != want {
 		t.Fatalf("expires at %d, want %d", ticket.expiresNs, want)
@@ -48,9 +47,9 @@ func TestALossIsReportedOnceWithItsReason(t *testing.T) {
 	r := readyRig(t)
 	byDropped, byNotHeld, byClock := r.hold("d", 60_000, 1), r.hold("n", 60_000, 2), r.hold("c", 500, 3)
 	r.kinds()
-	r.reply("dropped", codec.Fields{"token": uint64(1), "reason": uint64(wire.DropOperator)})
-	r.reply("dropped", codec.Fields{"token": uint64(1), "reason": uint64(wire.DropOperator)})
-	r.reply("dropped", codec.Fields{"token": uint64(77), "reason": uint64(wire.DropOperator)})
+	r.reply("dropped", frameFields{"token": uint64(1), "reason": uint64(wire.DropOperator)})
+	r.reply("dropped", frameFields{"token": uint64(1), "reason": uint64(wire.DropOperator)})
+	r.reply("dropped", frameFields{"token": uint64(77), "reason": uint64(wire.DropOperator)})
 	req, c := r.extend(byNotHeld, 1000)
 	r.sent()
 	r.replyWithID("not_held", req.id)
@@ -81,7 +80,7 @@ func TestNoReleaseIsSentForAnExpiredTicketThatTheServerDropped(t *testing.T) {
 	r := readyRig(t)
 	ticket := r.hold("k", 500, 3)
 	r.pass(600 * time.Millisecond)
-	r.reply("dropped", codec.Fields{"token": uint64(3), "reason": uint64(wire.DropLeaseOver)})
+	r.reply("dropped", frameFields{"token": uint64(3), "reason": uint64(wire.DropLeaseOver)})
 	r.failedWith(r.release(ticket), ErrLost)
 	r.expectSent()
 }
@@ -117,11 +116,11 @@ func TestExtendsAreSentOneAtATimeAndNeverShortenTheLease(t *testing.T) {
 	first, c1 := r.extend(ticket, 90_000)
 	second, c2 := r.extend(ticket, 120_000)
 	r.expectSent("extend key=k lease_ms=90000 request_id=2 token=3")
-	r.reply("extended", codec.Fields{"request_id": first.id, "lease_ms": uint64(90_000)})
+	r.reply("extended", frameFields{"request_id": first.id, "lease_ms": uint64(90_000)})
 	r.succeeded(c1)
 	r.expectSent("extend key=k lease_ms=120000 request_id=3 token=3")
 	before := ticket.expiresNs
-	r.reply("extended", codec.Fields{"request_id": second.id, "lease_ms": uint64(1_000)})
+	r.reply("extended", frameFields{"request_id": second.id, "lease_ms": uint64(1_000)})
 	r.succeeded(c2)
 	if ticket.expiresNs != before {
 		t.Fatalf("expires at %d, want %d as before", ticket.expiresNs, before)
@@ -195,8 +194,8 @@ func TestHandOverIsImmediateAndFailsPendingExtends(t *testing.T) {
 	if _, err := r.core.tickets.handOver(ticket, r.now); !errors.Is(err, ErrNotHeld) {
 		t.Fatalf("second handOver: got error %v, want ErrNotHeld", err)
 	}
-	r.reply("extended", codec.Fields{"request_id": req.id, "lease_ms": uint64(60_000)}) // Has no effect.
-	r.reply("dropped", codec.Fields{"token": uint64(3), "reason": uint64(wire.DropLeaseOver)})
+	r.reply("extended", frameFields{"request_id": req.id, "lease_ms": uint64(60_000)}) // Has no effect.
+	r.reply("dropped", frameFields{"token": uint64(3), "reason": uint64(wire.DropLeaseOver)})
 	r.succeeded(r.release(ticket)) // The client no longer owns the ticket.
 	r.expectSent()
 	if ticket.state != handedOver || len(r.disconnects) != 0 {
@@ -226,7 +225,7 @@ func TestAdoptSucceedsOnlyIfTheServerHasTheTicket(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.expectSent("extend key=p/ä b lease_ms=5000 request_id=1 token=3")
-	r.reply("extended", codec.Fields{"request_id": uint64(1), "lease_ms": uint64(5000)})
+	r.reply("extended", frameFields{"request_id": uint64(1), "lease_ms": uint64(5000)})
 	if got := r.succeeded(adopted).ticket; got.token != 3 || got.shownKeys[0] != "p/ä b" {
 		t.Fatalf("got token %d and keys %q, want 3 and p/ä b", got.token, got.shownKeys)
 	}
@@ -333,7 +332,7 @@ func TestQueuedExtendsFailWhenTheirTicketEnds(t *testing.T) {
 		with error
 	}{
 		"loss": {func(r *rig, ticket *heldTicket) {
-			r.reply("dropped", codec.Fields{"token": ticket.token, "reason": uint64(wire.DropOperator)})
+			r.reply("dropped", frameFields{"token": ticket.token, "reason": uint64(wire.DropOperator)})
 		}, ErrLost},
 		"release": {func(r *rig, ticket *heldTicket) { r.release(ticket) }, ErrNotHeld},
 		"close": {func(r *rig, _ *heldTicket) {
@@ -354,7 +353,7 @@ func TestQueuedExtendsFailWhenTheirTicketEnds(t *testing.T) {
 		r.waits(cancelled)
 		if name == "release" { // The extend was already sent, so it gets its own reply.
 			r.waits(extending)
-			r.reply("extended", codec.Fields{"request_id": unanswered.id, "lease_ms": uint64(60_000)})
+			r.reply("extended", frameFields{"request_id": unanswered.id, "lease_ms": uint64(60_000)})
 			r.succeeded(extending)
 		} else {
 			r.failedWith(extending, end.with)
@@ -370,7 +369,7 @@ func TestAnUnansweredExtendTimesOutAndKeepsTheTicket(t *testing.T) {
 	r.sent()
 	r.pass(5 * time.Second)
 	r.sent()
-	r.reply("ping", codec.Fields{"echo": uint64(0)})
+	r.reply("ping", frameFields{"echo": uint64(0)})
 	r.pass(5 * time.Second)
 	for _, c := range []*call{first, second} {
 		err, is := r.outcome(c).err.(*Error)
@@ -378,7 +377,7 @@ func TestAnUnansweredExtendTimesOutAndKeepsTheTicket(t *testing.T) {
 			t.Fatalf("got error %v, want a timeout of KindConnection", err)
 		}
 	}
-	r.reply("extended", codec.Fields{"request_id": uint64(2), "lease_ms": uint64(60_000)})
+	r.reply("extended", frameFields{"request_id": uint64(2), "lease_ms": uint64(60_000)})
 	if len(r.disconnects) != 0 || ticket.state != held {
 		t.Fatalf("after a late reply, got disconnects %v and state %v, want none and held", r.disconnects, ticket.state)
 	}
@@ -402,7 +401,7 @@ func TestADuplicateOrCancelledAdoptCreatesNoTicket(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.sent()
-	r.reply("extended", codec.Fields{"request_id": uint64(2), "lease_ms": uint64(30_000)})
+	r.reply("extended", frameFields{"request_id": uint64(2), "lease_ms": uint64(30_000)})
 	r.failedWith(c, ErrNotHeld)
 	given, err := r.core.adopt("4:k", acquireOptions{}, newCall(), r.now)
 	if err != nil {
@@ -410,7 +409,7 @@ func TestADuplicateOrCancelledAdoptCreatesNoTicket(t *testing.T) {
 	}
 	r.sent()
 	r.core.abandon(given, r.now)
-	r.reply("extended", codec.Fields{"request_id": given.id, "lease_ms": uint64(30_000)})
+	r.reply("extended", frameFields{"request_id": given.id, "lease_ms": uint64(30_000)})
 	if len(r.core.tickets.held) != 1 {
 		t.Fatal("an abandoned adoption made a ticket")
 	}

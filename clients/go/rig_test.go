@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ticketing-project/ticketing/clients/go/internal/codec"
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
@@ -37,14 +36,14 @@ type rig struct {
 	opened      *call
 	maxVersion  byte // The highest version that the next greeting offers.
 	greeting    []byte
-	hello       codec.Fields
+	hello       frameFields
 	scoutHellos [][]byte
 }
 
 // frame is a decoded frame from the core's output.
 type frame struct {
 	name   string
-	fields codec.Fields
+	fields frameFields
 }
 
 func (f frame) String() string {
@@ -178,9 +177,9 @@ func (r *rig) welcome(role byte, named string) {
 	r.reply("welcome", r.welcomeFields(role, 5, named))
 }
 
-func (r *rig) welcomeFields(role byte, keepaliveS uint16, named string) codec.Fields {
+func (r *rig) welcomeFields(role byte, keepaliveS uint16, named string) frameFields {
 	w := wire.Welcome{Role: role, KeepaliveS: keepaliveS, Fingerprint: make([]byte, 32), Leader: []byte(named)}
-	return codec.Fields{
+	return frameFields{
 		"role": uint64(role), "keepalive_s": uint64(keepaliveS), "fingerprint": w.Fingerprint, "leader": w.Leader,
 		"proof": w.Proof(nil, r.greeting, r.hello["client_nonce"].([]byte)),
 	}
@@ -191,29 +190,25 @@ func (r *rig) receive(data []byte) {
 	r.run()
 }
 
-func (r *rig) reply(name string, fields codec.Fields) {
+func (r *rig) reply(name string, fields frameFields) {
 	r.t.Helper()
-	data, err := codec.Encode("server", name, fields)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.receive(data)
+	r.receive(encodeReply(r.t, name, fields))
 }
 
 func (r *rig) granted(id, token, waitedMs uint64) {
 	r.t.Helper()
-	r.reply("granted", codec.Fields{"request_id": id, "token": token, "waited_ms": waitedMs})
+	r.reply("granted", frameFields{"request_id": id, "token": token, "waited_ms": waitedMs})
 }
 
 // replyWithID sends a reply that contains only a request id.
 func (r *rig) replyWithID(name string, id uint64) {
 	r.t.Helper()
-	r.reply(name, codec.Fields{"request_id": id})
+	r.reply(name, frameFields{"request_id": id})
 }
 
 func (r *rig) failed(id, code uint64, text string) {
 	r.t.Helper()
-	r.reply("error", codec.Fields{"request_id": id, "code": code, "text": []byte(text)})
+	r.reply("error", frameFields{"request_id": id, "code": code, "text": []byte(text)})
 }
 
 // sent drains the core's output and returns it as frames.
@@ -222,11 +217,7 @@ func (r *rig) sent() []frame {
 	var frames []frame
 	for data := r.core.requests.appendOutput(nil, r.now); len(data) > 0; {
 		size := wire.HeaderBytes + int(binary.BigEndian.Uint16(data[1:]))
-		name, fields, err := codec.Decode("client", data[:size])
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		frames, data = append(frames, frame{name, fields}), data[size:]
+		frames, data = append(frames, decodeRequest(r.t, data[:size])), data[size:]
 	}
 	return frames
 }

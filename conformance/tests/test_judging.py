@@ -40,6 +40,9 @@ class SpecAdapter:
             return Answer("ok", {"wire": b"", verb: b""})
         fields = dict(fields)
         direction = fields.pop("dir", "")
+        is_reverse = (verb == "encode") == (direction == "server")
+        if self.mistake == "declines all" or (self.mistake == "one direction" and is_reverse):
+            return Answer("unsupported", {})
         if verb == "encode":
             return Answer(
                 "ok", {"wire": encode(the_spec(), direction, fields.pop("frame"), fields)}
@@ -70,6 +73,22 @@ def test_a_wrong_codec_fails_every_vector_of_its_kind(mistake):
         if way == mistake or (mistake == "decode" and way == "refuse"):
             for vector in check.vectors:
                 assert check.run(SpecAdapter(mistake), vector) != "", vector.id
+
+
+def test_exactly_the_checks_of_the_other_direction_need_codec_both():
+    checks = codec_checks()
+    assert {check.needs for check in checks} == {frozenset(), frozenset({"codec_both"})}
+    for check in checks:
+        failed = any(check.run(SpecAdapter("one direction"), vector) for vector in check.vectors)
+        assert failed == bool(check.needs), check.id
+
+
+def test_an_adapter_may_decline_only_the_vectors_with_huge_ids():
+    for check in codec_checks():
+        for vector in check.vectors:
+            ids = [vector.fields.get(name, 0) for name in ("request_id", "acquire_id", "echo")]
+            passed = check.run(SpecAdapter("declines all"), vector) == ""
+            assert passed == (max(ids) >= 2**53), vector.id
 
 
 def test_vectors_of_version_3_are_not_for_clients():

@@ -1,3 +1,4 @@
+using System.Collections.Generic;
 using System.Linq;
 using Ticketing.Wire;
 
@@ -8,15 +9,18 @@ namespace Ticketing.Adapter
     {
         private static Answer Encode(Fields fields)
         {
-            var values = fields.Where(one => one.Key != "dir" && one.Key != "frame")
-                .ToDictionary(one => one.Key, one => one.Value);
+            if (fields.Word("dir") != "client")
+                return Answer.Unsupported;
+            var values = new Dictionary<string, object>(fields);
             if (fields.ContainsKey("keys"))
                 values["keys"] = fields.List("keys");
-            return Answer.Ok.With("wire", Codec.Encode(fields.Word("dir"), fields.Word("frame"), values));
+            return Answer.Ok.With("wire", Codec.EncodeRequest(fields.Word("frame"), values));
         }
 
         private static Answer Decode(Fields fields)
         {
+            if (fields.Word("dir") != "server")
+                return Answer.Unsupported;
             if (fields.Word("frame") == "greeting")
             {
                 var greeting = new Greeting(fields.Bytes("wire"));
@@ -24,16 +28,11 @@ namespace Ticketing.Adapter
                     .With("max_version", greeting.MaxVersion).With("mode", greeting.Mode).With("slot", greeting.Slot)
                     .With("nonce", greeting.Nonce.ToArray());
             }
-            var (name, values) = Codec.Decode(fields.Word("dir"), fields.Bytes("wire"));
+            var (name, values) = Codec.DecodeReply(fields.Bytes("wire"));
             return values.Aggregate(Answer.Ok.With("frame", name), (answer, one) => answer.With(one.Key, one.Value));
         }
 
-        private static Answer Mac(Fields fields)
-        {
-            var hello = new Hello((byte)fields.Number("version"), fields.Number("client_id"), (uint)fields.Number("connection"),
-                                  fields.Bytes("client_nonce"), fields.Bytes("label"));
-            return Answer.Ok.With("mac", hello.Mac(fields.Bytes("secret"), fields.Bytes("greeting")));
-        }
+        private static Answer Mac(Fields fields) => Answer.Ok.With("mac", Codec.Mac(fields));
 
         private static Answer ProofOf(Fields fields)
         {

@@ -19,7 +19,7 @@ namespace Ticketing.Adapter
     /// <summary>Implements the harness commands (verbs) using the client's public API.</summary>
     internal sealed partial class Verbs
     {
-        private const string Features = "async,codec_both,detach,cancel,cancel_after,scope,scope_cancel,background,renewal," +
+        private const string Features = "async,detach,cancel,cancel_after,scope,scope_cancel,background,renewal," +
                                         "events,forget,slow_hook,tls,mtls,unix,ipv6,fractional,odd_text,contend";
 
         private const string Acquiring = "key keys lease_ms lease_ns wait_ms wait_ns auto_extend try text limit shared";

@@ -9,64 +9,37 @@ using Xunit;
 
 namespace Ticketing.Tests
 {
-    /// <summary>Tests the codec against the golden vectors that all clients share.</summary>
+    /// <summary>Tests the client's encoders and decoders against the golden vectors that all clients share.</summary>
     public class CodecTests
     {
         private static readonly string[] NoFields = "id frame dir flags why wire error layer answer hash result".Split(' ');
 
-        // REQ-FRAME-BYTES: each test vector encodes to the expected bytes and decodes to the expected fields.
-        [Theory]
-        [InlineData("client")]
-        [InlineData("server")]
-        public void FramesDecodeAndEncodeAsInTheVectors(string direction)
-        {
-            foreach (var stanza in Stanzas($"v5-{direction}.vec"))
-            {
-                var fields = Fields(stanza);
-                var (name, values) = Codec.Decode(direction, Unhex(stanza["wire"]));
-                Assert.Equal(stanza["frame"], name);
-                Assert.Equal(fields.Values, values.Values);
-                if (!stanza.TryGetValue("flags", out var flags) || !flags.Contains("tolerated"))
-                    Assert.Equal(Unhex(stanza["wire"]), Codec.Encode(direction, name, fields));
-            }
-        }
-
-        // REQ-FRAME-OP REQ-FRAME-LENGTH: malformed frames are rejected.
-        [Theory]
-        [InlineData("client")]
-        [InlineData("server")]
-        public void MalformedFramesAreRejected(string direction)
-        {
-            foreach (var stanza in Stanzas($"v5-{direction}-malformed.vec"))
-                Assert.Throws<MalformedException>(() => Codec.Decode(direction, Unhex(stanza["wire"])));
-        }
-
-        /// <summary>Tests that the client's own frame encoders produce the same bytes as the golden
-        /// vectors.</summary>
+        // REQ-FRAME-BYTES: each request in the test vectors encodes to the expected bytes.
         [Fact]
-        public void RequestFramesMatchTheVectors()
+        public void RequestsEncodeAsInTheVectors()
         {
-            foreach (var stanza in Stanzas("v5-client.vec").Where(stanza => stanza["frame"] != "hello"))
+            foreach (var stanza in Stanzas("v5-client.vec"))
+                Assert.Equal(Unhex(stanza["wire"]), Codec.EncodeRequest(stanza["frame"], Fields(stanza)));
+        }
+
+        [Fact]
+        public void RepliesDecodeAsInTheVectors()
+        {
+            foreach (var stanza in Stanzas("v5-server.vec"))
             {
-                var fields = Fields(stanza);
-                ulong Long(string name) => (ulong)fields[name];
-                uint Int(string name) => (uint)Long(name);
-                LockKey Key() => (byte[])fields["key"];
-                LockKey[] Keys() => ((byte[][])fields["keys"]).Select(key => (LockKey)key).ToArray();
-                var made = stanza["frame"] switch
-                {
-                    "acquire" => Wire.Frames.Acquire(Long("request_id"), Int("wait_ms"), Int("lease_ms"), Key()),
-                    "acquire_set" => Wire.Frames.AcquireSet(Long("request_id"), Int("wait_ms"), Int("lease_ms"), Keys()),
-                    "acquire_limited" => Wire.Frames.AcquireLimited(Long("request_id"), Int("wait_ms"), Int("lease_ms"),
-                                                                    (ushort)Long("limit"), Key()),
-                    "inspect" => Wire.Frames.Inspect(Long("request_id"), Key()),
-                    "release" => Wire.Frames.Release(Long("request_id"), Long("token"), Key()),
-                    "extend" => Wire.Frames.Extend(Long("request_id"), Long("token"), Int("lease_ms"), Key()),
-                    "cancel" => Wire.Frames.Cancel(Long("request_id"), Long("acquire_id"), Key()),
-                    _ => Wire.Frames.Ping(Long("echo")),
-                };
-                Assert.Equal(Unhex(stanza["wire"]), made);
+                var (name, values) = Codec.DecodeReply(Unhex(stanza["wire"]));
+                Assert.Equal(stanza["frame"], name);
+                Assert.Equal(Fields(stanza).Keys, values.Keys);
+                Assert.Equal(Fields(stanza).Values, values.Values);
             }
+        }
+
+        // REQ-FRAME-OP REQ-FRAME-LENGTH: malformed replies are rejected.
+        [Fact]
+        public void MalformedRepliesAreRejected()
+        {
+            foreach (var stanza in Stanzas("v5-server-malformed.vec"))
+                Assert.Throws<MalformedException>(() => Codec.DecodeReply(Unhex(stanza["wire"])));
         }
 
         // REQ-FRAME-SPLIT REQ-FRAME-BATCH: the reader returns the same replies whether the data arrives all

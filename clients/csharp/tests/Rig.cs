@@ -3,7 +3,6 @@ using System.Collections.Generic;
 using System.IO;
 using System.Linq;
 using System.Text;
-using Ticketing.Adapter;
 using Ticketing.Core;
 using Ticketing.Wire;
 
@@ -101,7 +100,7 @@ namespace Ticketing.Tests
             var greeting = Bytes.Join(ConstantsGen.GreetingMagic, new byte[] { 4, version, mode, slot }, new byte[16]);
             Core.Receive(to.Serial, greeting, NowNs);
             Run();
-            Hello = (to.IsScout ? Codec.Decode("client", Effects.OfType<SendHello>().Last().Frame) : Sent().Single()).Item2;
+            Hello = (to.IsScout ? ServerSide.DecodeRequest(Effects.OfType<SendHello>().Last().Frame) : Sent().Single()).Item2;
             var welcome = new Reply { Code = role, KeepaliveS = (ushort)keepaliveS, Fingerprint = new byte[32] };
             welcome.Tail = Encoding.ASCII.GetBytes(leader);
             var proof = Proof.Of(Secret, greeting, (byte[])Hello["client_nonce"], welcome);
@@ -122,7 +121,7 @@ namespace Ticketing.Tests
         private void ReplyOn(ulong serial, string name, params (string Name, object Value)[] values)
         {
             var fields = values.ToDictionary(one => one.Name, one => one.Value is int number ? (ulong)number : one.Value);
-            Core.Receive(serial, Codec.Encode("server", name, fields), NowNs);
+            Core.Receive(serial, ServerSide.EncodeReply(name, fields), NowNs);
             Run();
         }
 
@@ -136,7 +135,7 @@ namespace Ticketing.Tests
             for (var at = 0; at < bytes.Length;)
             {
                 var size = 3 + (bytes[at + 1] << 8 | bytes[at + 2]);
-                frames.Add(Codec.Decode("client", bytes.AsSpan(at, size).ToArray()));
+                frames.Add(ServerSide.DecodeRequest(bytes.AsSpan(at, size).ToArray()));
                 at += size;
             }
             return frames;

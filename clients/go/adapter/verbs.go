@@ -19,7 +19,7 @@ import (
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
-const features = "sync,codec_both,detach,cancel,cancel_after,scope,scope_cancel,background,renewal,events," +
+const features = "sync,detach,cancel,cancel_after,scope,scope_cancel,background,renewal,events," +
 	"forget,slow_hook,tls,mtls,unix,ipv6,fractional,contend"
 
 var errBody = errors.New("the body's own error")

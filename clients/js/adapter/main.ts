@@ -8,7 +8,8 @@ import { createInterface } from "node:readline";
 import { setImmediate as immediate, setTimeout as sleep } from "node:timers/promises";
 import { TicketingError, WaitTimeoutError } from "../src/index.js";
 import { Malformed } from "../src/wire/frames.js";
-import { BodyError, Ended, type Fields, Unsupported, type Value, Verbs } from "./verbs.js";
+import { type Fields, Unsupported, type Value } from "./values.js";
+import { BodyError, Ended, Verbs } from "./verbs.js";
 
 const CLOSE_MS = 2000;
 const RESET_MS = 5000;

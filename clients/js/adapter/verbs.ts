@@ -19,14 +19,13 @@ import {
 } from "../src/index.js";
 import { HOLDER_LIMIT_SHARED, SPEC_DIGEST } from "../src/wire/constants_gen.js";
 import * as handshake from "../src/wire/handshake.js";
-import * as codec from "./codec.js";
+import { decodeReply, encodeRequest } from "./codec.js";
+import { bytes, type Fields, list, Unsupported } from "./values.js";
 
-export type Value = number | bigint | string | Uint8Array | Value[];
-export type Fields = Record<string, Value>;
 type Verb = (fields: Fields, signal: AbortSignal) => Promise<Fields | undefined>;
 
 const FEATURES = (
-  "async codec_both detach cancel cancel_after scope scope_cancel background renewal events" +
+  "async detach cancel cancel_after scope scope_cancel background renewal events" +
   " tls mtls unix ipv6 fractional nan odd_text contend forget"
 ).split(" ");
 
@@ -35,9 +34,6 @@ const collectGarbage = runInNewContext("gc") as () => void;
 
 /** The error that a `withTicket` callback throws when the harness asks it to fail. */
 export class BodyError extends Error {}
-
-/** Thrown for a command that this client does not support. */
-export class Unsupported extends Error {}
 
 /** An error that tells the harness why a `withTicket` call failed and how its callback ended. */
 export class Ended extends Error {
@@ -49,18 +45,8 @@ export class Ended extends Error {
   }
 }
 
-function bytes(fields: Fields, name: string): Uint8Array {
-  const value = fields[name];
-  if (!(value instanceof Uint8Array)) throw new Error(`${name} takes bytes`);
-  return value;
-}
-
 function text(fields: Fields, name: string): string | undefined {
   return name in fields ? Buffer.from(bytes(fields, name)).toString() : undefined;
-}
-
-function list(value: Value): Uint8Array[] {
-  return (Array.isArray(value) ? value : [value]) as Uint8Array[];
 }
 
 /** Converts a key to a string if `asText` is set. Invalid UTF-8 bytes become lone surrogates. */
@@ -278,11 +264,9 @@ export class Verbs {
   }
 
   async #decode({ dir, frame, wire }: Fields): Promise<Fields> {
+    if (dir !== "server") throw new Unsupported();
     const data = wire as Uint8Array;
-    if (frame !== "greeting") {
-      const { name, fields } = codec.decode(dir as codec.Direction, data);
-      return { frame: name, ...(fields as Fields) };
-    }
+    if (frame !== "greeting") return decodeReply(data);
     const { minVersion, maxVersion, mode, slot, raw } = handshake.parseGreeting(data);
     const versions = { min_version: minVersion, max_version: maxVersion };
     return { frame, ...versions, mode, slot, nonce: raw.subarray(10) };
@@ -298,10 +282,8 @@ export class Verbs {
       digest: SPEC_DIGEST,
     }),
     encode: async ({ dir, frame, ...fields }) => {
-      if ("keys" in fields) fields.keys = list(fields.keys);
-      return {
-        wire: codec.encode(dir as codec.Direction, frame as string, fields as codec.Fields),
-      };
+      if (dir !== "client") throw new Unsupported();
+      return { wire: encodeRequest(`${frame}`, fields) };
     },
     decode: (fields) => this.#decode(fields),
     mac: async (f) => {

@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encode, type Fields } from "../adapter/codec.js";
 import type { Terms } from "../src/core/calls.js";
 import type { CoreSettings } from "../src/core/settings.js";
 import { FOREVER, InvalidArgumentError, ReplyTimeoutError } from "../src/index.js";
 import * as c from "../src/wire/constants_gen.js";
 import { FOREVER_MS, Rig } from "./rig.js";
+import { encodeReply } from "./server_side.js";
 
 test("REQ-BYTES-REQUESTID REQ-BYTES-ORDER: ids continue across connections, and invalid calls use none", () => {
   const rig = new Rig().ready();
@@ -283,28 +283,30 @@ test("REQ-SHUT-TAKENOVER: taken_over ends the client and its tickets", () => {
 });
 
 test("REQ-HOSTILE-CLOSE REQ-HOSTILE-REPLY REQ-HOSTILE-KIND: hostile bytes end the connection", () => {
-  const frame = (name: string, fields: Fields) => encode("server", name, fields);
   const id = (request_id: number) => ({ request_id });
   const hostile: Record<string, Buffer> = {
     "unknown op": Buffer.of(0x5a, 0, 0),
     "too long": Buffer.of(0x52, 0xff, 0xff),
     "too short": Buffer.of(0x41, 0, 1),
-    "never sent": frame("released", id(99)),
-    "wrong op": frame("released", id(1)),
-    "past 2^53": frame("granted", { request_id: (1n << 53n) + 1n, token: 5, waited_ms: 0 }),
-    "second reply": Buffer.concat([frame("timed_out", id(1)), frame("timed_out", id(1))]),
-    "token 0": frame("granted", { request_id: 1, token: 0, waited_ms: 0 }),
-    "second welcome": frame("welcome", {
+    "never sent": encodeReply("released", id(99)),
+    "wrong op": encodeReply("released", id(1)),
+    "past 2^53": encodeReply("granted", { request_id: (1n << 53n) + 1n, token: 5, waited_ms: 0 }),
+    "second reply": Buffer.concat([
+      encodeReply("timed_out", id(1)),
+      encodeReply("timed_out", id(1)),
+    ]),
+    "token 0": encodeReply("granted", { request_id: 1, token: 0, waited_ms: 0 }),
+    "second welcome": encodeReply("welcome", {
       role: 0,
       keepalive_s: 5,
       fingerprint: Buffer.alloc(32),
       proof: Buffer.alloc(32),
       leader: Buffer.alloc(0),
     }),
-    "ping never sent": frame("ping", { echo: 0 }),
+    "ping never sent": encodeReply("ping", { echo: 0 }),
     "unknown code": Buffer.concat([Buffer.of(0x45, 0, 9), Buffer.alloc(8), Buffer.of(77)]),
     "unknown reason": Buffer.concat([Buffer.of(0x44, 0, 9), Buffer.alloc(8), Buffer.of(9)]),
-    "wrong leader": frame("leader", { leader: Buffer.from("nowhere") }),
+    "wrong leader": encodeReply("leader", { leader: Buffer.from("nowhere") }),
     "tls or http": Buffer.from("HTTP/1.1 400 Bad Request\r\n"),
   };
   for (const [what, bytes] of Object.entries(hostile)) {

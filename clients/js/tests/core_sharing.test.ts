@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encode } from "../adapter/codec.js";
 import { ERROR_FORBIDDEN, ERROR_UPGRADE_PENDING } from "../src/wire/constants_gen.js";
 import { Rig } from "./rig.js";
+import { encodeReply } from "./server_side.js";
 
 function entry(token: bigint, limit: number, label: string): Buffer {
   const fixed = Buffer.alloc(15);
@@ -18,7 +18,7 @@ function entry(token: bigint, limit: number, label: string): Buffer {
 function holders(requestId: number, ...entries: Buffer[]): Buffer {
   const counts = { holders: 40, waiters: 2, paused_ms: 250 };
   const oldest = Buffer.concat(entries);
-  return encode("server", "holders", { request_id: requestId, ...counts, oldest });
+  return encodeReply("holders", { request_id: requestId, ...counts, oldest });
 }
 
 test("REQ-ARGS-LIMITSENT: limits are sent and resent, and a wrong one takes no id", () => {

@@ -1,7 +1,6 @@
 /** Runs a core with a scripted transport and a manual clock. */
 
 import assert from "node:assert/strict";
-import { decode, encode, type Fields } from "../adapter/codec.js";
 import { namedSet } from "../src/core/arguments.js";
 import type { Terms } from "../src/core/calls.js";
 import { ClientCore } from "../src/core/core.js";
@@ -15,6 +14,7 @@ import type { TicketingError } from "../src/errors.js";
 import type { Key, TicketingEvent } from "../src/events.js";
 import { GREETING_MAGIC } from "../src/wire/constants_gen.js";
 import { serverProof } from "../src/wire/handshake.js";
+import { decodeRequest, encodeReply, type Fields } from "./server_side.js";
 
 export const A = Endpoint.tcp("10.0.0.1", 5225);
 export const B = Endpoint.tcp("10.0.0.2", 5225);
@@ -157,7 +157,7 @@ export class Rig {
 
   /** Drains the core's pending output and returns it as decoded frames. */
   sent(): Sent[] {
-    return this.core.takeOutput(this.now).map((frame) => decode("client", frame));
+    return this.core.takeOutput(this.now).map(decodeRequest);
   }
 
   names(): string[] {
@@ -172,7 +172,7 @@ export class Rig {
 
   /** Delivers one server frame to the core. */
   reply(name: string, fields: Fields): void {
-    this.feed(encode("server", name, fields));
+    this.feed(encodeReply(name, fields));
   }
 
   refuse(code: number, requestId = 0, text = ""): void {

@@ -1,18 +1,20 @@
 /**
- * Tests the codec and hashes against the golden vectors. If a vector file is missing, the tests
- * fail instead of being skipped.
+ * Tests the client's encoders, its reader and its hashes against the golden vectors. If a vector
+ * file is missing, the tests fail instead of being skipped.
  */
 
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import { type Direction, decode, encode, type Fields } from "../adapter/codec.js";
+import { decodeReply, encodeRequest } from "../adapter/codec.js";
+import type { Fields } from "../adapter/values.js";
 import { Malformed, type Reply, ReplyReader } from "../src/wire/frames.js";
 import { clientMac, clientNonce, parseGreeting, serverProof } from "../src/wire/handshake.js";
 
 const VECTORS = new URL("../../../../spec/vectors/", import.meta.url);
 const META = new Set("id frame dir flags why wire error layer answer hash result".split(" "));
-const WIDE = new Set("client_id request_id token acquire_id echo".split(" "));
+const WIDE = new Set(["client_id", "token"]);
+const IDS = ["request_id", "acquire_id", "echo"];
 const BYTES = new Set(
   "key keys label leader text mac proof client_nonce fingerprint secret greeting seed nonce magic oldest".split(
     " ",
@@ -50,43 +52,47 @@ test("all vector files of version 5 exist", () => {
   assert.deepEqual(names.sort(), expected.map((name) => `v5-${name}.vec`).sort());
 });
 
-for (const direction of ["client", "server"] satisfies Direction[]) {
-  test(`REQ-FRAME-BYTES: each frame of a ${direction} encodes and decodes`, () => {
-    const seen = stanzas(`v5-${direction}.vec`);
-    assert.ok(seen.length > 100);
-    for (const stanza of seen) {
-      const [wire, fields] = [hex(stanza.wire), fieldsOf(stanza)];
-      assert.deepEqual(decode(direction, wire), { name: stanza.frame, fields }, stanza.id);
-      if (stanza.flags.split(" ").includes("tolerated")) continue;
-      assert.deepEqual(encode(direction, stanza.frame, fields), wire, stanza.id);
-    }
-  });
-
-  test(`REQ-FRAME-OP REQ-FRAME-LENGTH: malformed ${direction} frames are rejected`, () => {
-    const seen = stanzas(`v5-${direction}-malformed.vec`);
-    assert.ok(seen.length > 100);
-    for (const stanza of seen) {
-      assert.throws(
-        () => decode(direction, hex(stanza.wire)),
-        (error) => error instanceof Malformed && error.layer === stanza.layer,
-        stanza.id,
-      );
-    }
-  });
+/** Whether a frame's ids are below 2^53, as all of the client's own ids are. */
+function hasExactIds(stanza: Stanza): boolean {
+  return IDS.every((name) => Number.isSafeInteger(Number(stanza[name] ?? 0)));
 }
 
-/** Returns the requested reply fields, keyed by their names in the spec. */
-function replyFields(reply: Reply, names: string[]): Fields {
-  const value = (name: string) => {
-    if (name === "request_id" || name === "echo") return BigInt(reply.requestId);
-    if (name === "token") return reply.token;
-    if (name === "keepalive_s") return reply.keepaliveS;
-    if (name === "fingerprint" || name === "proof") return reply[name];
-    if (name === "holders" || name === "waiters") return reply[name];
-    return ["leader", "text", "oldest"].includes(name) ? reply.tail : reply.value;
-  };
-  return Object.fromEntries(names.map((name) => [name, value(name)]));
-}
+test("REQ-FRAME-BYTES: each request is encoded as in the vectors", () => {
+  const seen = stanzas("v5-client.vec").filter(hasExactIds);
+  assert.ok(seen.length > 100);
+  for (const stanza of seen) {
+    assert.deepEqual(encodeRequest(stanza.frame, fieldsOf(stanza)), hex(stanza.wire), stanza.id);
+  }
+});
+
+test("REQ-FRAME-BYTES: each reply is decoded as in the vectors", () => {
+  const seen = stanzas("v5-server.vec").filter(hasExactIds);
+  assert.ok(seen.length > 100);
+  for (const stanza of seen) {
+    const expected = { frame: stanza.frame, ...fieldsOf(stanza) };
+    assert.deepEqual(decodeReply(hex(stanza.wire)), expected, stanza.id);
+  }
+});
+
+test("a reply's id of 2^53 or more is rounded, so it matches none of the client's ids", () => {
+  const seen = stanzas("v5-server.vec").filter((stanza) => !hasExactIds(stanza));
+  assert.ok(seen.length > 0);
+  for (const { wire, request_id, echo, id } of seen) {
+    assert.equal(read(hex(wire))[0].requestId, Number(request_id ?? echo), id);
+  }
+});
+
+test("REQ-FRAME-OP REQ-FRAME-LENGTH: malformed replies are rejected", () => {
+  const seen = stanzas("v5-server-malformed.vec");
+  assert.ok(seen.length > 100);
+  for (const stanza of seen) {
+    assert.throws(
+      () => decodeReply(hex(stanza.wire)),
+      (error) => error instanceof Malformed && error.layer === stanza.layer,
+      stanza.id,
+    );
+  }
+});
 
 function read(data: Buffer, reader = new ReplyReader()): Reply[] {
   reader.feed(data);
@@ -100,15 +106,6 @@ test("REQ-FRAME-SPLIT: the reader returns the same replies for a batch and for s
   const batch = Buffer.concat(seen.map(({ wire }) => hex(wire)));
   const whole = read(batch);
   assert.equal(whole.length, seen.length);
-  for (const [at, stanza] of seen.entries()) {
-    const fields = fieldsOf(stanza);
-    for (const name of ["request_id", "echo"]) {
-      // Round the expected value, because the reader loses precision above 2^53. Real request ids
-      // never get that large.
-      if (name in fields) fields[name] = BigInt(Number(fields[name]));
-    }
-    assert.deepEqual(replyFields(whole[at], Object.keys(fields)), fields, stanza.id);
-  }
   const reader = new ReplyReader();
   const single = [...batch].flatMap((byte) => read(Buffer.of(byte), reader));
   assert.deepEqual(single, whole);

@@ -7,7 +7,6 @@ import gc
 import importlib.metadata
 import inspect
 import platform
-import struct
 import threading
 import time
 from typing import Any
@@ -24,7 +23,6 @@ Fields = dict[str, Any]
 FEATURES = [
     "async",
     "sync",
-    "codec_both",
     "detach",
     "async:cancel",
     "cancel_after",
@@ -76,7 +74,7 @@ def error_answer(error: BaseException) -> tuple[str, Fields]:
         return "err", {"kind": error.kind, **text}
     if isinstance(error, asyncio.CancelledError | KeyboardInterrupt):
         return "err", {"kind": "cancelled"}
-    if isinstance(error, Malformed | struct.error):
+    if isinstance(error, Malformed):
         return "err", {"kind": "malformed", **text}
     if isinstance(error, BodyError):
         return "err", {"kind": "body"}
@@ -181,18 +179,18 @@ class Verbs:
         }
 
     async def do_encode(self, fields: Fields) -> Fields:
-        direction, frame = fields.pop("dir"), fields.pop("frame")
+        if fields.pop("dir") != "client":
+            raise Unsupported
         if "keys" in fields:
             fields["keys"] = as_list(fields["keys"])
-        return {"wire": codec.encode(direction, frame, fields)}
+        return {"wire": codec.encode_request(fields.pop("frame"), fields)}
 
     async def do_decode(self, fields: Fields) -> Fields:
+        if fields["dir"] != "server":
+            raise Unsupported
         if fields.get("frame") == "greeting":
-            greeting = handshake.parse_greeting(fields["wire"])
-            names = ("min_version", "max_version", "mode", "slot")
-            values = {name: getattr(greeting, name) for name in names}
-            return {"frame": "greeting", **values, "nonce": greeting.raw[-16:]}
-        name, decoded = codec.decode(fields["dir"], fields["wire"])
+            return {"frame": "greeting", **codec.decode_greeting(fields["wire"])}
+        name, decoded = codec.decode_reply(fields["wire"])
         return {"frame": name, **decoded}
 
     async def do_mac(self, fields: Fields) -> Fields:

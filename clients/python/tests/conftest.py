@@ -19,8 +19,7 @@ from ticketing_server.testing import ClusterProcesses, ServerThread
 from tools.builds.ticketingd_build import ticketingd_path
 from tools.builds.versions import lacks
 
-# Add the adapter to the import path. The tests need its codec, which can encode and decode every
-# frame type.
+# The vector tests reach the client's encoders and its reader through the adapter's module `codec`.
 sys.path.append(str(Path(__file__).parents[1] / "adapter"))
 
 # The developer's environment variables must not affect the clients under test.

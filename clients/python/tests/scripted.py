@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from codec import encode
+from server_side import encode_reply
 from ticketing._wire import constants_gen as c
 from ticketing._wire import handshake
 
@@ -27,4 +27,4 @@ def welcome(connection: socket.socket, secret: bytes = b"", leader: bytes = b"")
     nonce = hello[3 + 13 : 3 + 29]
     proof = handshake.server_proof(secret, greeting, nonce, role, 5, bytes(32), leader)
     fields = {"role": role, "keepalive_s": 5, "fingerprint": bytes(32), "proof": proof}
-    connection.sendall(encode("server", "welcome", {**fields, "leader": leader}))
+    connection.sendall(encode_reply("welcome", {**fields, "leader": leader}))

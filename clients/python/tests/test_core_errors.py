@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from codec import encode
 from rig import Rig, only
+from server_side import encode_reply
 from ticketing._wire import constants_gen as c
 from ticketing._wire.frames import HEADER
 
@@ -110,16 +110,16 @@ def hostile() -> dict[str, bytes]:
 
     They assume that the client has sent an acquire request with id 1.
     """
-    granted = encode("server", "granted", {"request_id": 1, "token": 3, "waited_ms": 0})
+    granted = encode_reply("granted", {"request_id": 1, "token": 3, "waited_ms": 0})
     return {
         "garbage": b"\xff\xfe\xfd",
         "http": b"HTTP/1.1 400 Bad Request\r\n",
         "unknown op": b"Z\0\0",
         "too long": HEADER.pack(c.REPLY_LEADER, 261),
         "second reply": granted + granted,
-        "never sent": encode("server", "timed_out", {"request_id": 99}),
-        "wrong kind": encode("server", "released", {"request_id": 1}),
-        "pong without ping": encode("server", "ping", {"echo": 0}),
+        "never sent": encode_reply("timed_out", {"request_id": 99}),
+        "wrong kind": encode_reply("released", {"request_id": 1}),
+        "pong without ping": encode_reply("ping", {"echo": 0}),
         "second welcome": HEADER.pack(c.REPLY_WELCOME, 67) + bytes(67),
         "unknown code": HEADER.pack(c.REPLY_ERROR, 9) + bytes(8) + b"\x63",
         "request code without request": HEADER.pack(c.REPLY_ERROR, 9) + bytes(8) + b"\x02",

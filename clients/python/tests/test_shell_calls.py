@@ -11,8 +11,8 @@ import subprocess
 
 import pytest
 import ticketing.sync
-from codec import decode, encode
 from scripted import welcome
+from server_side import decode_request, encode_reply
 from shell import COMMAND, environment, finish, running
 from ticketing import LostReason
 from ticketing_conformance.polling import eventually
@@ -53,10 +53,10 @@ def test_a_release_whose_first_answer_is_lost_succeeds() -> None:
 
     def script(connection: socket.socket) -> None:
         welcome(connection)
-        name, fields = decode("client", read_frame(connection))
+        name, fields = decode_request(read_frame(connection))
         requests.append((name, fields["token"]))
         if len(requests) > 1:
-            connection.sendall(encode("server", "not_held", {"request_id": fields["request_id"]}))
+            connection.sendall(encode_reply("not_held", {"request_id": fields["request_id"]}))
 
     with ScriptedServer(script) as scripted:
         assert finish(scripted.url, "release", "7:k").returncode == 0

@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from codec import encode
 from scripted import welcome
+from server_side import encode_reply
 from shell import COMMAND, environment, finish
 from ticketing._cli import check as check_module
 from ticketing._cli import connection as connection_module
@@ -207,7 +207,7 @@ def test_paused_grants_are_detected_on_a_server_without_inspect(check: Check) ->
         while frame := read_frame(connection):
             assert frame[0] == c.OP_ACQUIRE
             fields = {"request_id": int.from_bytes(frame[3:11])}
-            connection.sendall(encode("server", "timed_out", fields))
+            connection.sendall(encode_reply("timed_out", fields))
 
     with ScriptedServer(script) as old:
         code, found = check(old.url)

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 import ticketing.sync
-from codec import decode, encode
 from scripted import welcome
+from server_side import decode_request, encode_reply
 from shell import Run, finish, running
 from ticketing import ConnectionFailedError, HeldError, Inspection, WaitTimeoutError
 from ticketing._cli.waiting import _holders
@@ -88,13 +88,13 @@ def test_paused_grants_are_no_conflict() -> None:
 def test_an_old_server_disturbs_neither_the_wait_nor_the_exit_code() -> None:
     def refuse_late(connection: socket.socket) -> None:
         welcome(connection)
-        name, fields = decode("client", read_frame(connection))
+        name, fields = decode_request(read_frame(connection))
         connection.settimeout(fields["wait_ms"] / 1_000)
         with pytest.raises(TimeoutError):
             read_frame(connection)
         connection.settimeout(None)
         asked.append(name)
-        connection.sendall(encode("server", "timed_out", {"request_id": fields["request_id"]}))
+        connection.sendall(encode_reply("timed_out", {"request_id": fields["request_id"]}))
         read_frame(connection)
 
     asked: list[str] = []

@@ -1,136 +1,88 @@
 # frozen_string_literal: true
 
 module Ticketing
-  # Encodes and decodes all client and server frames. Only tests and the adapter use this module.
+  # Encodes requests and decodes replies with the client's own code, under the spec's names.
   # Values are Integers or binary Strings, except for `keys`, which is an Array of binary Strings.
   module Codec
     include Constants
 
-    # The layout of each frame: its opcode, fixed fields (with their `pack` formats) and
-    # variable-length tail.
-    FRAMES = {
-      'client' => {
-        'hello' => [OP_HELLO, { version: 'C', client_id: 'Q>', connection: 'N', client_nonce: 'a16', mac: 'a32' }, :label],
-        'acquire' => [OP_ACQUIRE, { request_id: 'Q>', wait_ms: 'N', lease_ms: 'N' }, :key],
-        'acquire_set' => [OP_ACQUIRE_SET, { request_id: 'Q>', wait_ms: 'N', lease_ms: 'N' }, :keys],
-        'acquire_limited' => [OP_ACQUIRE_LIMITED, { request_id: 'Q>', wait_ms: 'N', lease_ms: 'N', limit: 'n' }, :key],
-        'inspect' => [OP_INSPECT, { request_id: 'Q>' }, :key],
-        'release' => [OP_RELEASE, { request_id: 'Q>', token: 'Q>' }, :key],
-        'extend' => [OP_EXTEND, { request_id: 'Q>', token: 'Q>', lease_ms: 'N' }, :key],
-        'cancel' => [OP_CANCEL, { request_id: 'Q>', acquire_id: 'Q>' }, :key],
-        'ping' => [OP_PING, { echo: 'Q>' }, nil]
-      },
-      'server' => {
-        'welcome' => [REPLY_WELCOME, { role: 'C', keepalive_s: 'n', fingerprint: 'a32', proof: 'a32' }, :leader],
-        'granted' => [REPLY_GRANTED, { request_id: 'Q>', token: 'Q>', waited_ms: 'N' }, nil],
-        'timed_out' => [REPLY_TIMED_OUT, { request_id: 'Q>' }, nil],
-        'overloaded' => [REPLY_OVERLOADED, { request_id: 'Q>' }, nil],
-        'released' => [REPLY_RELEASED, { request_id: 'Q>' }, nil],
-        'not_held' => [REPLY_NOT_HELD, { request_id: 'Q>' }, nil],
-        'extended' => [REPLY_EXTENDED, { request_id: 'Q>', lease_ms: 'N' }, nil],
-        'cancelled' => [REPLY_CANCELLED, { request_id: 'Q>' }, nil],
-        'dropped' => [REPLY_DROPPED, { token: 'Q>', reason: 'C' }, nil],
-        'holders' => [REPLY_HOLDERS, { request_id: 'Q>', holders: 'N', waiters: 'N', paused_ms: 'N' }, :oldest],
-        'leader' => [REPLY_LEADER, {}, :leader],
-        'error' => [REPLY_ERROR, { request_id: 'Q>', code: 'C' }, :text],
-        'ping' => [REPLY_PING, { echo: 'Q>' }, nil]
-      }
+    # The method of Wire::Frames for each request, and its arguments.
+    ENCODERS = {
+      acquire: %i[acquire request_id wait_ms lease_ms key],
+      acquire_set: %i[acquire_set request_id wait_ms lease_ms keys],
+      acquire_limited: %i[acquire_limited request_id wait_ms lease_ms limit key],
+      inspect: %i[inspect_key request_id key],
+      release: %i[release request_id token key],
+      extend: %i[extend_lease request_id token lease_ms key],
+      cancel: %i[cancel request_id acquire_id key],
+      ping: %i[ping echo]
     }.freeze
-    BODY_BYTES = { 'client' => CLIENT_BODY_BYTES, 'server' => SERVER_BODY_BYTES }.freeze
-    SIZES = { 'C' => 1, 'n' => 2, 'N' => 4, 'Q>' => 8, 'a16' => 16, 'a32' => 32 }.freeze
+    # The name of each reply, and the member of Wire::Reply that has each of its fields.
+    REPLIES = {
+      REPLY_WELCOME => [:welcome,
+                        { role: :code, keepalive_s: :keepalive_s, fingerprint: :fingerprint, proof: :proof, leader: :tail }],
+      REPLY_GRANTED => [:granted, { request_id: :id, token: :token, waited_ms: :ms }],
+      REPLY_TIMED_OUT => [:timed_out, { request_id: :id }],
+      REPLY_OVERLOADED => [:overloaded, { request_id: :id }],
+      REPLY_RELEASED => [:released, { request_id: :id }],
+      REPLY_NOT_HELD => [:not_held, { request_id: :id }],
+      REPLY_EXTENDED => [:extended, { request_id: :id, lease_ms: :ms }],
+      REPLY_CANCELLED => [:cancelled, { request_id: :id }],
+      REPLY_DROPPED => [:dropped, { token: :token, reason: :code }],
+      REPLY_HOLDERS => [:holders, { request_id: :id }],
+      REPLY_LEADER => [:leader, { leader: :tail }],
+      REPLY_ERROR => [:error, { request_id: :id, code: :code, text: :tail }],
+      REPLY_PING => [:ping, { echo: :id }]
+    }.freeze
 
     module_function
 
-    # Returns a complete frame, including the header. Raises Wire::Malformed if a value is missing
-    # or out of range.
-    def encode(direction, name, values)
-      operation, fixed, tail = frames_of(direction)[name] || refuse("a #{direction} sends no frame #{name}")
-      expected = fixed.keys + [tail].compact
-      refuse("#{name} takes #{expected.join(', ')}") unless values.keys.sort == expected.sort
-      body = fixed.map { |field, format| pack(field, format, values[field]) }.join
-      body << (tail == :keys ? pack_keys(values[:keys]) : values[tail]) if tail
-      refuse("a body of #{body.bytesize} bytes") if body.bytesize > 0xFFFF
-      frame = [operation, body.bytesize].pack('Cn') << body
-      decode(direction, frame)
-      frame
+    # Returns a client's frame, including its header.
+    def encode_request(name, values)
+      return hello(values) if name == :hello
+
+      method, *arguments = ENCODERS.fetch(name)
+      Wire::Frames.public_send(method, *values.fetch_values(*arguments))
     end
 
-    # Returns the name and values of a complete frame. Raises Wire::Malformed if the frame is
-    # invalid.
-    def decode(direction, frame)
-      frames = frames_of(direction)
-      name, (operation, fixed, tail) = frames.find { |_, layout| layout.first == frame.getbyte(0) }
-      refuse("a #{direction} sends no such op") unless name
-      body = body_of(direction, operation, frame)
-      values = fixed.keys.zip(body.unpack(fixed.values.join)).to_h
-      check_values(direction, name, values)
-      rest = body.byteslice((fixed.values.sum { |format| SIZES[format] })..)
-      values[tail] = tail == :keys ? parse_keys(rest) : rest if tail
-      check_label(rest, values[:version]) if tail == :label
-      Wire::Holders.parse(rest) if tail == :oldest
-      [name, values]
+    # Returns the name and values of a server's frame. Raises Wire::Malformed if the client wouldn't
+    # accept it.
+    def decode_reply(wire)
+      reader = Wire::ReplyReader.new
+      reader.add(wire)
+      reply = reader.next
+      raise Wire::Malformed, 'not one whole frame' if !reply || reader.next
+
+      check(reply)
+      name, members = REPLIES.fetch(reply.op)
+      values = members.transform_values { |member| reply[member] }
+      [name, name == :holders ? values.merge(inspection_values(reply.tail)) : values]
     end
 
-    def frames_of(direction)
-      FRAMES[direction] || refuse("#{direction} is neither client nor server")
+    # Returns the client's hello, with the given MAC in place of the one that it computed.
+    def hello(values)
+      identity = Wire::Handshake.identity(*values.fetch_values(:version, :client_id, :connection, :client_nonce))
+      inputs = ['', '', identity, values.fetch(:label)]
+      Wire::Handshake.hello(*inputs).sub(Wire::Handshake.mac(*inputs)) { values.fetch(:mac) }
     end
 
-    def body_of(direction, operation, frame)
-      refuse('the header is cut off') if frame.bytesize < HEADER_BYTES
-      length = frame.unpack1('xn')
-      low, high = BODY_BYTES[direction][operation]
-      refuse("a body of #{length} bytes: #{low} to #{high} are possible") unless length.between?(low, high)
-      refuse('the body has another length') unless frame.bytesize == HEADER_BYTES + length
-      frame.byteslice(HEADER_BYTES..)
-    end
-
-    def pack(field, format, value)
-      fits = if format.start_with?('a') then value.is_a?(String) && value.bytesize == SIZES[format]
-             else
-               value.is_a?(Integer) && value.between?(0, (256**SIZES[format]) - 1)
-             end
-      refuse("#{field} does not fit #{SIZES[format]} bytes") unless fits
-      [value].pack(format)
-    end
-
-    def pack_keys(keys)
-      refuse('too many or too long keys') if keys.size > 255 || keys.any? { |key| key.bytesize > 255 }
-      keys.reduce([keys.size].pack('C')) { |packed, key| packed << key.bytesize << key }
-    end
-
-    def parse_keys(tail)
-      count, rest = tail.unpack('Ca*')
-      refuse("#{count} keys") unless count.between?(SET_KEYS_MIN, SET_KEYS_MAX)
-      keys = Array.new(count) do
-        length = rest.getbyte(0) || 0
-        refuse('a key is too short, too long or cut off') unless length.between?(KEY_BYTES_MIN, KEY_BYTES_MAX)
-        key = rest.byteslice(1, length)
-        rest = rest.byteslice((1 + length)..) || ''
-        key
-      end
-      refuse('the keys do not fill the body') unless rest.empty? && pack_keys(keys) == tail
-      refuse('the keys are not in rising order') unless keys.each_cons(2).all? { |one, other| (one <=> other).negative? }
-      keys
-    end
-
-    def check_label(label, version)
-      valid = version >= Wire::SHARING_VERSION ? Wire::Checks.label?(label) : !label.match?(/[^\x21-\x7e]/n)
-      refuse("the label is not valid in version #{version}") unless valid
-    end
-
-    def check_values(direction, name, values)
-      if direction == 'client'
-        lease_ms = values[:lease_ms]
-        refuse("lease_ms is #{lease_ms}") if lease_ms && !lease_ms.between?(LEASE_MS_MIN, LEASE_MS_MAX)
-        refuse("limit is #{values[:limit]}") if values.fetch(:limit, HOLDER_LIMIT_MIN) < HOLDER_LIMIT_MIN
-      elsif name == 'welcome' then Wire::Checks.welcome(values[:role], values[:keepalive_s])
-      elsif name == 'dropped' then Wire::Checks.drop_reason(values[:reason])
-      elsif name == 'error' then Wire::Checks.error_code(values[:code])
+    # The reader leaves these checks to the core.
+    def check(reply)
+      case reply.op
+      when REPLY_WELCOME then Wire::Checks.welcome(reply.code, reply.keepalive_s)
+      when REPLY_DROPPED then Wire::Checks.drop_reason(reply.code)
+      when REPLY_ERROR then Wire::Checks.error_code(reply.code)
       end
     end
 
-    def refuse(why)
-      raise Wire::Malformed, why
+    # Encodes the decoded holders again, so that a value that was misread shows in the bytes.
+    def inspection_values(found)
+      oldest = found.holders.map do |holder|
+        limit = holder.limit || HOLDER_LIMIT_SHARED
+        [holder.token, limit, (holder.remaining * 1000).round, holder.label.bytesize].pack('Q>nNC') << holder.label.b
+      end
+      { holders: found.holder_count, waiters: found.waiter_count, paused_ms: (found.paused_for * 1000).round,
+        oldest: oldest.join.b }
     end
   end
 end

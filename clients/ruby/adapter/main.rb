@@ -85,6 +85,7 @@ module Ticketing
                end
       [:ok, result]
     rescue Verbs::Answer => e then [:err, e.fields]
+    rescue Verbs::Unsupported then [:unsupported, {}]
     rescue TimeoutError => e
       [:err, { kind: e.kind, text: e.message.b, ended_by_server: e.ended_by_server? ? 1 : 0 }]
     rescue Error => e then [:err, { kind: e.kind, text: e.message.b }]

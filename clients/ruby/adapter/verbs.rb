@@ -4,8 +4,8 @@ module Ticketing
   # Implements the harness commands (verbs) using the public API. Each method returns its response
   # fields.
   class Verbs
-    FEATURES = %i[sync codec_both detach cancel cancel_after scope background renewal events fork forget slow_hook tls mtls
-                  unix ipv6 fractional nan odd_text contend].freeze
+    FEATURES = %i[sync detach cancel cancel_after scope background renewal events fork forget slow_hook tls mtls unix ipv6
+                  fractional nan odd_text contend].freeze
     LEASE = %i[lease_ms lease_ns auto_extend].freeze
     ACQUIRE = (%i[key keys wait_ms wait_ns try text limit shared] + LEASE).freeze
     # The fields that each harness command accepts in addition to the common ones.
@@ -35,6 +35,9 @@ module Ticketing
         @fields = fields
       end
     end
+
+    # Raised for a command that the client does not support.
+    class Unsupported < StandardError; end
 
     # A logger that keeps the lines at the warning level or above.
     Warnings = Struct.new(:lines) do
@@ -72,19 +75,21 @@ module Ticketing
     # Commands that test the codec.
 
     def encode(fields)
-      values = fields.except(:dir, :frame)
-      values[:keys] = [*values[:keys]] if values.key?(:keys)
-      { wire: Codec.encode(fields[:dir].to_s, fields[:frame].to_s, values) }
+      raise Unsupported unless fields[:dir] == :client
+
+      { wire: Codec.encode_request(fields[:frame], fields.merge(keys: [*fields[:keys]])) }
     end
 
     def decode(fields)
+      raise Unsupported unless fields[:dir] == :server
+
       if fields[:frame] == :greeting
         greeting = Wire::Greeting.new(fields[:wire])
         return { frame: :greeting, min_version: greeting.min_version, max_version: greeting.max_version,
                  mode: greeting.mode, slot: greeting.slot, nonce: greeting.nonce }
       end
-      name, values = Codec.decode(fields[:dir].to_s, fields[:wire])
-      { frame: name.to_sym, **values }
+      name, values = Codec.decode_reply(fields[:wire])
+      { frame: name, **values }
     end
 
     def mac(fields)

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
+require_relative '../adapter/codec'
 
 module Ticketing
   # Uses the golden vectors to check that this client produces the same bytes as every other client.
@@ -30,38 +31,24 @@ module Ticketing
       end
     end
 
-    # REQ-FRAME-BYTES: each test vector encodes to the expected bytes and decodes to the expected
-    # fields.
-    def test_frames_encode_and_decode_as_in_the_vectors
-      %w[client server].each do |direction|
-        stanzas("v5-#{direction}.vec").each do |stanza|
-          frame = unhex(stanza['wire'])
-          assert_equal [stanza['frame'], fields(stanza)], Codec.decode(direction, frame), stanza['id']
-          next if stanza['flags'].to_s.include?('tolerated')
-
-          assert_equal frame, Codec.encode(direction, stanza['frame'], fields(stanza)), stanza['id']
-        end
-      end
-    end
-
-    # REQ-FRAME-OP REQ-FRAME-LENGTH: malformed frames are rejected.
-    def test_malformed_frames_are_rejected
-      %w[client server].each do |direction|
-        stanzas("v5-#{direction}-malformed.vec").each do |stanza|
-          assert_raises(Wire::Malformed, stanza['id']) { Codec.decode(direction, unhex(stanza['wire'])) }
-        end
-      end
-    end
-
-    # The client's own frame encoders produce the same bytes as the golden vectors.
-    def test_the_request_builders_match_the_vectors
-      names = { 'acquire' => :acquire, 'acquire_set' => :acquire_set, 'release' => :release, 'extend' => :extend_lease,
-                'cancel' => :cancel, 'ping' => :ping, 'acquire_limited' => :acquire_limited, 'inspect' => :inspect_key }
+    # REQ-FRAME-BYTES: each request encodes to the expected bytes.
+    def test_requests_encode_as_in_the_vectors
       stanzas('v5-client.vec').each do |stanza|
-        next if stanza['frame'] == 'hello' # Its MAC covers a greeting that the stanza lacks.
+        assert_equal unhex(stanza['wire']), Codec.encode_request(stanza['frame'].to_sym, fields(stanza)), stanza['id']
+      end
+    end
 
-        made = Wire::Frames.public_send(names.fetch(stanza['frame']), *fields(stanza).values)
-        assert_equal unhex(stanza['wire']), made, stanza['id']
+    # REQ-FRAME-BYTES: each reply decodes to the expected fields.
+    def test_replies_decode_as_in_the_vectors
+      stanzas('v5-server.vec').each do |stanza|
+        assert_equal [stanza['frame'].to_sym, fields(stanza)], Codec.decode_reply(unhex(stanza['wire'])), stanza['id']
+      end
+    end
+
+    # REQ-FRAME-OP REQ-FRAME-LENGTH: malformed replies are rejected.
+    def test_malformed_replies_are_rejected
+      stanzas('v5-server-malformed.vec').each do |stanza|
+        assert_raises(Wire::Malformed, stanza['id']) { Codec.decode_reply(unhex(stanza['wire'])) }
       end
     end
 

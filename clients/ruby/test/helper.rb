@@ -10,7 +10,6 @@ require 'timeout'
 require 'tmpdir'
 require 'ticketing'
 require 'ticketing/testing'
-require_relative '../adapter/codec'
 require_relative 'proxy'
 require_relative 'stubbing'
 

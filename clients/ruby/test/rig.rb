@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require_relative 'helper'
+require_relative 'server_side'
 
 module Ticketing
   # Runs a core with a scripted server and a clock that the test controls.
@@ -39,14 +40,14 @@ module Ticketing
       serial = @core.link.serial
       greeting = ['TICKET', 4, version, *(role == Constants::ROLE_LEADER ? [1, 0] : [0, 255]), 'n' * 16].pack('a6CCCCa16')
       @core.receive(serial, greeting, @now)
-      _, @hello = Codec.decode('client', @core.take_output(@now))
+      _, @hello = ServerSide.decode_request(@core.take_output(@now))
       welcome = Wire::Reply.new(nil, nil, nil, nil, role, leader, keepalive_s, "\0" * 32)
       proof = Wire::Handshake.proof(SECRET, greeting, @hello[:client_nonce], welcome)
       reply(:welcome, role:, keepalive_s:, fingerprint: "\0" * 32, proof:, leader:)
     end
 
     def reply(name, **values)
-      @core.receive(@core.link.serial, Codec.encode('server', name.to_s, values), @now)
+      @core.receive(@core.link.serial, ServerSide.encode_reply(name, values), @now)
     end
 
     # Records and returns the effects emitted since the last call.
@@ -62,7 +63,7 @@ module Ticketing
       frames = []
       until output.empty?
         size = 3 + output.unpack1('xn')
-        frames << Codec.decode('client', output.byteslice(0, size))
+        frames << ServerSide.decode_request(output.byteslice(0, size))
         output = output.byteslice(size..)
       end
       frames

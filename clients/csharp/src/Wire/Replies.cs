@@ -91,7 +91,7 @@ namespace Ticketing.Wire
 
         /// <summary>Parses the entries at the end of a "holders" reply.</summary>
         /// <exception cref="MalformedException">An entry is invalid, or there are too many.</exception>
-        internal static IReadOnlyList<Holder> ParseHolders(ReadOnlySpan<byte> rest)
+        private static IReadOnlyList<Holder> ParseHolders(ReadOnlySpan<byte> rest)
         {
             const int fixedBytes = 15; // The token, the limit, the remaining time and the label's length.
             var holders = new List<Holder>();

@@ -64,11 +64,8 @@ func CheckErrorCode(code byte) error {
 	return nil
 }
 
-// BodyBounds returns the minimum and maximum body length for an op, and whether the op is known.
-func BodyBounds(fromClient bool, op byte) (low, high int, known bool) {
-	bounds := serverBodyBounds[op]
-	if fromClient {
-		bounds = clientBodyBounds[op]
-	}
-	return bounds.low, bounds.high, bounds.high > 0
+// RequestBodyBounds returns the minimum and maximum body length of a request, or zeros if the op is
+// unknown.
+func RequestBodyBounds(op byte) (low, high int) {
+	return clientBodyBounds[op].low, clientBodyBounds[op].high
 }

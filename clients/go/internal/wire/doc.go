@@ -1,3 +1,3 @@
-// Package wire encodes and decodes protocol version 4 frames. Its functions use no clocks, sockets
+// Package wire encodes requests and decodes replies. Its functions use no clocks, sockets
 // or sources of randomness, and may be called from any goroutine.
 package wire

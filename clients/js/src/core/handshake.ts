@@ -121,10 +121,7 @@ export class Handshake {
       const text = `the server belongs to another cluster: its fingerprint is ${hex}`;
       throw new AuthError(text);
     }
-    if (keepaliveS < KEEPALIVE_S_MIN || keepaliveS > KEEPALIVE_S_MAX) {
-      throw new Malformed("body", `keepalive_s ${keepaliveS} is out of bounds`);
-    }
-    if (role > ROLE_UNKNOWN) throw new Malformed("body", `role ${role} is unknown`);
+    checkWelcomeFields(role, keepaliveS);
     if (role === ROLE_FOLLOWER && leader.length === 0) {
       throw new Malformed("body", "a follower did not name a leader");
     }
@@ -149,6 +146,14 @@ export class Handshake {
     if (kind === "auth") return new AuthError(text + hint);
     return kind === "protocol" ? new ProtocolError(text) : new ConnectionFailedError(text);
   }
+}
+
+/** Throws Malformed if a number in a welcome frame is out of bounds. */
+export function checkWelcomeFields(role: number, keepaliveS: number): void {
+  if (keepaliveS < KEEPALIVE_S_MIN || keepaliveS > KEEPALIVE_S_MAX) {
+    throw new Malformed("body", `keepalive_s ${keepaliveS} is out of bounds`);
+  }
+  if (role > ROLE_UNKNOWN) throw new Malformed("body", `role ${role} is unknown`);
 }
 
 /** Returns a message that describes an error frame. Throws Malformed if the code is unknown. */

@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from "../errors.js";
 import { LABEL_BYTES_MAX, LABEL_BYTES_MIN } from "../wire/constants_gen.js";
-import { isLabelText, isVisible, SHARING_VERSION } from "../wire/holders.js";
+import { isLabelText, isVisible } from "../wire/holders.js";
 import { shown } from "./arguments.js";
 
 /** Both forms of a label. A hello of version 4 allows only printable ASCII without spaces. */
@@ -33,7 +33,7 @@ export function givenLabels(label: string | Uint8Array): Labels {
     bytes instanceof Uint8Array &&
     bytes.length >= LABEL_BYTES_MIN &&
     bytes.length <= LABEL_BYTES_MAX &&
-    isLabelText(SHARING_VERSION, bytes);
+    isLabelText(bytes);
   if (!fits) {
     throw new InvalidArgumentError(
       `label is ${shown(label)}: it must be ${LABEL_BYTES_MIN} to ${LABEL_BYTES_MAX}` +

@@ -55,6 +55,13 @@ const DROP_REASONS: ReadonlyMap<number, LostReason> = new Map([
   [DROP_OTHER_CLIENT, "other_client"],
 ]);
 
+/** Returns the reason that a dropped frame gives. Throws Malformed if the code is unknown. */
+export function dropReason(code: number): LostReason {
+  const reason = DROP_REASONS.get(code);
+  if (reason === undefined) throw new Malformed("body", `reason ${code} is unknown`);
+  return reason;
+}
+
 const isRelease = (op: number) => op === OP_RELEASE;
 const isExtend = (op: number) => op === OP_EXTEND;
 const isReleaseOrExtend = (op: number) => op === OP_RELEASE || op === OP_EXTEND;
@@ -179,9 +186,7 @@ export class ReplyHandlers {
   }
 
   #dropped(reply: Reply): void {
-    const reason = DROP_REASONS.get(reply.value);
-    if (reason === undefined) throw new Malformed("body", `reason ${reply.value} is unknown`);
-    this.tickets.dropped(reply.token, reason);
+    this.tickets.dropped(reply.token, dropReason(reply.value));
   }
 
   #holders(reply: Reply): void {

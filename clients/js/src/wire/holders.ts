@@ -16,9 +16,8 @@ export function isVisible(byte: number): boolean {
   return byte >= 0x21 && byte <= 0x7e;
 }
 
-/** Whether a protocol version allows these bytes in a label. */
-export function isLabelText(version: number, bytes: Uint8Array): boolean {
-  if (version < SHARING_VERSION) return bytes.every(isVisible);
+/** Whether version 5 allows these bytes in a label. */
+export function isLabelText(bytes: Uint8Array): boolean {
   return isUtf8(bytes) && !/\p{Cc}/u.test(Buffer.from(bytes).toString());
 }
 
@@ -47,7 +46,7 @@ export function parseHolders(tail: Buffer): Holder[] {
     const limit = tail.readUInt16BE(at + 8);
     if (limit === 0) throw new Malformed("body", "a holder has the limit 0");
     const label = tail.subarray(labelAt, end);
-    if (label.length > LABEL_BYTES_MAX || !isLabelText(SHARING_VERSION, label)) {
+    if (label.length > LABEL_BYTES_MAX || !isLabelText(label)) {
       throw new Malformed("body", "a holder's label is not valid");
     }
     holders.push(holderOf(tail.readBigUInt64BE(at), limit, tail.readUInt32BE(at + 10), `${label}`));

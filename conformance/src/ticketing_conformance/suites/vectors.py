@@ -1,8 +1,8 @@
 """The `vectors` suite, which checks every client's codec against the golden vectors.
 
-For each vector, the client must encode the fields and decode the bytes. A further test converts
-each frame from bytes to fields and back, using the client for one conversion and the spec's codec
-for the other.
+The client must encode each request and decode each reply. With the feature `codec_both`, it must
+also do the reverse. A further test converts each frame from bytes to fields and back, using the
+client for one conversion and the spec's codec for the other.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 from ticketing_spec.codec import Malformed, decode, encode
 
 from ticketing_conformance.adapters.languages import Language
-from ticketing_conformance.adapters.process import Adapter, AdapterBroken
+from ticketing_conformance.adapters.process import Adapter, AdapterBroken, Answer
 from ticketing_conformance.adapters.values import Value, as_list, parse_value
 from ticketing_conformance.results import Result
 from ticketing_conformance.script.context import frame_fields
@@ -25,6 +25,9 @@ SUITE = "vectors"
 PREFIX = "v5-"
 FAILURES_SHOWN_MAX = 8
 HEAD_FIELDS = ("id", "frame", "hash", "dir", "flags", "why", "wire", "error", "layer", "answer")
+ID_FIELDS = ("request_id", "acquire_id", "echo")
+# A client counts its ids up from 1, so it may keep them in a double.
+EXACT_ID_MAX = 2**53 - 1
 HASH_VERBS = {"client_mac": "mac", "proof": "proof", "client_nonce": "nonce"}
 
 
@@ -167,21 +170,37 @@ def _frame(vector: Vector) -> dict[str, Value]:
     return {"dir": vector.head["dir"], "frame": vector.what}
 
 
+def _may_leave_out(vector: Vector, answer: Answer) -> bool:
+    """Return whether the adapter declined a vector with an id that no client ever reaches."""
+    ids = (vector.fields.get(name) for name in ID_FIELDS)
+    is_huge = any(isinstance(value, int) and value > EXACT_ID_MAX for value in ids)
+    return is_huge and answer.status == "unsupported"
+
+
+def _ask_encode(adapter: Adapter, vector: Vector) -> Answer:
+    return adapter.ask("encode", {**_frame(vector), **vector.fields})
+
+
 def _encode(adapter: Adapter, vector: Vector) -> str:
-    answer = adapter.ask("encode", {**_frame(vector), **vector.fields})
+    answer = _ask_encode(adapter, vector)
+    if _may_leave_out(vector, answer):
+        return ""
     if answer.status == "ok" and answer.fields.get("wire") == bytes.fromhex(vector.head["wire"]):
         return ""
     return f"expected wire {vector.head['wire']}, got {answer.text()}"
 
 
-def _ask_decode(adapter: Adapter, vector: Vector) -> tuple[dict[str, Value], str]:
+def _ask_decode(adapter: Adapter, vector: Vector) -> Answer:
     order: dict[str, Value] = {
         "dir": vector.head["dir"],
         "wire": bytes.fromhex(vector.head["wire"]),
     }
     if vector.what == "greeting":
         order["frame"] = "greeting"
-    answer = adapter.ask("decode", order)
+    return adapter.ask("decode", order)
+
+
+def _decoded(vector: Vector, answer: Answer) -> tuple[dict[str, Value], str]:
     fields = dict(answer.fields)
     if answer.status != "ok" or fields.pop("frame", None) != vector.what:
         return {}, f"{vector.head['wire']} was not decoded: {answer.text()}"
@@ -191,7 +210,10 @@ def _ask_decode(adapter: Adapter, vector: Vector) -> tuple[dict[str, Value], str
 
 
 def _decode(adapter: Adapter, vector: Vector) -> str:
-    fields, wrong = _ask_decode(adapter, vector)
+    answer = _ask_decode(adapter, vector)
+    if _may_leave_out(vector, answer):
+        return ""
+    fields, wrong = _decoded(vector, answer)
     expected = {name: value for name, value in vector.fields.items() if name != "magic"}
     if wrong or fields == expected:
         return wrong
@@ -211,13 +233,15 @@ def _again(adapter: Adapter, vector: Vector) -> str:
 
 def _there_and_back(adapter: Adapter, vector: Vector) -> str:
     direction, wire = vector.head["dir"], bytes.fromhex(vector.head["wire"])
+    answer = (_ask_decode if direction == "server" else _ask_encode)(adapter, vector)
+    if _may_leave_out(vector, answer):
+        return ""
     if direction == "server":
-        fields, wrong = _ask_decode(adapter, vector)
+        fields, wrong = _decoded(vector, answer)
         if wrong:
             return wrong
         back = encode(the_spec(), direction, vector.what, frame_fields(fields))
     else:
-        answer = adapter.ask("encode", {**_frame(vector), **vector.fields})
         got = answer.fields.get("wire")
         if not isinstance(got, bytes):
             return f"not encoded: {answer.text()}"
@@ -227,13 +251,7 @@ def _there_and_back(adapter: Adapter, vector: Vector) -> str:
 
 
 def _refuse(adapter: Adapter, vector: Vector) -> str:
-    order: dict[str, Value] = {
-        "dir": vector.head["dir"],
-        "wire": bytes.fromhex(vector.head["wire"]),
-    }
-    if vector.what == "greeting":
-        order["frame"] = "greeting"
-    answer = adapter.ask("decode", order)
+    answer = _ask_decode(adapter, vector)
     if answer.status == "err" and answer.fields.get("kind") == "malformed":
         return ""
     return f"{vector.head['wire']} must be refused ({vector.head['error']}): {answer.text()}"

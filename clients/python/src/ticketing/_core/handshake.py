@@ -100,10 +100,7 @@ class Handshake:
             raise AuthError(
                 f"the server belongs to another cluster: its fingerprint is {fingerprint.hex()}"
             )
-        if not c.KEEPALIVE_S_MIN <= keepalive_s <= c.KEEPALIVE_S_MAX:
-            raise Malformed("body", f"keepalive_s {keepalive_s} is out of bounds")
-        if role > c.ROLE_UNKNOWN:
-            raise Malformed("body", f"role {role} is unknown")
+        check_welcome_fields(role, keepalive_s)
         if role == c.ROLE_FOLLOWER and not leader:
             raise Malformed("body", "a follower did not name a leader")
         return Welcome(role, keepalive_s, fingerprint, leader_endpoint(leader))
@@ -119,6 +116,14 @@ class Handshake:
         if kind == "auth":
             return AuthError(text)
         return ProtocolError(text) if kind == "protocol" else ConnectionFailedError(text)
+
+
+def check_welcome_fields(role: int, keepalive_s: int) -> None:
+    """Raise Malformed if a number in a welcome frame is out of bounds."""
+    if not c.KEEPALIVE_S_MIN <= keepalive_s <= c.KEEPALIVE_S_MAX:
+        raise Malformed("body", f"keepalive_s {keepalive_s} is out of bounds")
+    if role > c.ROLE_UNKNOWN:
+        raise Malformed("body", f"role {role} is unknown")
 
 
 def describe_error(reply: ErrorReply) -> str:

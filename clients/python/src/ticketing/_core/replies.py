@@ -51,6 +51,13 @@ _DROP_REASONS = {
 }
 
 
+def drop_reason(code: int) -> LostReason:
+    """Return the reason that a dropped frame gives. Raise Malformed if the code is unknown."""
+    if code not in _DROP_REASONS:
+        raise Malformed("body", f"reason {code} is unknown")
+    return _DROP_REASONS[code]
+
+
 class ReplyHandlers:
     """Matches server replies to requests and processes them.
 
@@ -153,10 +160,7 @@ class ReplyHandlers:
         self._requests.pending.pop(request.acquire_id, None)
 
     def _dropped(self, reply: DroppedReply, now_ns: int) -> None:
-        token, code = reply.token, reply.reason
-        reason = _DROP_REASONS.get(code)
-        if reason is None:
-            raise Malformed("body", f"reason {code} is unknown")
+        token, reason = reply.token, drop_reason(reply.reason)
         self._tickets.dropped(token, reason)
 
     def _holders(self, reply: HoldersReply, now_ns: int) -> None:

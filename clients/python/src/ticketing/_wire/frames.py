@@ -25,11 +25,10 @@ class Malformed(ValueError):
         self.layer = layer
 
 
-def check_length(layer: str, bounds: tuple[int, int], op: int, length: int) -> None:
-    """Raise Malformed if `length` isn't a valid body length for this opcode."""
-    low, high = bounds
+def _check_length(op: int, length: int) -> None:
+    low, high = c.SERVER_BODY_BYTES[op]
     if not low <= length <= high:
-        raise Malformed(layer, f"a body of {length} bytes, but {chr(op)} needs {low} to {high}")
+        raise Malformed("frame", f"a body of {length} bytes, but {chr(op)} needs {low} to {high}")
 
 
 def is_control(char: str) -> bool:
@@ -64,7 +63,7 @@ def acquire_frame(request_id: int, wait_ms: int, lease_ms: int, key: bytes) -> b
 
 def acquire_set_frame(request_id: int, wait_ms: int, lease_ms: int, keys: Sequence[bytes]) -> bytes:
     """Encode an acquire request for a set of keys, which must be sorted and distinct."""
-    tail = encode_keys(keys)
+    tail = bytes([len(keys)]) + b"".join(bytes([len(key)]) + key for key in keys)
     return _ACQUIRE.pack(c.OP_ACQUIRE_SET, 16 + len(tail), request_id, wait_ms, lease_ms) + tail
 
 
@@ -99,13 +98,6 @@ def cancel_frame(request_id: int, acquire_id: int, key: bytes) -> bytes:
 def ping_frame(echo: int) -> bytes:
     """Return a ping frame. The server's reply contains the same `echo`."""
     return _ECHO.pack(c.OP_PING, 8, echo)
-
-
-def encode_keys(keys: Sequence[bytes]) -> bytes:
-    """Encode a set of keys as a count followed by the length-prefixed keys."""
-    if any(len(key) > 255 for key in keys) or len(keys) > 255:
-        raise Malformed("body", "a key is too long, or there are too many")
-    return bytes([len(keys)]) + b"".join(bytes([len(key)]) + key for key in keys)
 
 
 # Server frames
@@ -297,7 +289,7 @@ class ReplyReader:
             if end - at < HEADER_BYTES:
                 break
             length = data[at + 1] << 8 | data[at + 2]
-            check_length("frame", c.SERVER_BODY_BYTES[op], op, length)
+            _check_length(op, length)
             body = at + HEADER_BYTES
             if end - body < length:
                 break

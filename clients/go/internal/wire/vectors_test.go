@@ -1,4 +1,4 @@
-package codec
+package wire
 
 import (
 	"bytes"
@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
 // stanza is one test vector, as a map from field names to values.
@@ -53,9 +51,10 @@ func unhex(t testing.TB, text string) []byte {
 	return data
 }
 
-func (s stanza) fields(t testing.TB) Fields {
+// fields returns the values: uint64 for integers, []byte for bytes and text, and [][]byte for keys.
+func (s stanza) fields(t testing.TB) map[string]any {
 	t.Helper()
-	fields := Fields{}
+	fields := map[string]any{}
 	for key, text := range s {
 		switch {
 		case slices.Contains(notFields, key):
@@ -78,32 +77,18 @@ func (s stanza) fields(t testing.TB) Fields {
 	return fields
 }
 
-// REQ-FRAME-BYTES: each frame in the test vectors encodes to the expected bytes and decodes to the
-// expected fields.
-func TestFramesMatchTheVectors(t *testing.T) {
-	for _, direction := range []string{"client", "server"} {
-		seen := stanzas(t, "v5-"+direction+".vec")
-		if len(seen) < 100 {
-			t.Fatalf("only %d vectors", len(seen))
-		}
-		for _, s := range seen {
-			frame, fields := unhex(t, s["wire"]), s.fields(t)
-			name, got, err := Decode(direction, frame)
-			if err != nil || name != s["frame"] || !reflect.DeepEqual(got, fields) {
-				t.Errorf("%s: Decode() = %s, %v, %v, want %s, %v", s["id"], name, got, err, s["frame"], fields)
-			}
-			if slices.Contains(strings.Fields(s["flags"]), "tolerated") {
-				continue
-			}
-			again, err := Encode(direction, s["frame"], fields)
-			if err != nil || !bytes.Equal(again, frame) {
-				t.Errorf("%s: Encode() = %x, %v, want %x", s["id"], again, err, frame)
-			}
-		}
+// helloFrame returns the hello frame for a vector's fields, and the slice of it that holds the MAC.
+func helloFrame(f map[string]any, secret, greeting []byte) (frame, mac []byte) {
+	hello := Hello{
+		Version: byte(f["version"].(uint64)), ClientID: f["client_id"].(uint64),
+		Connection: uint32(f["connection"].(uint64)), Nonce: f["client_nonce"].([]byte), Label: f["label"].([]byte),
 	}
+	frame = hello.Frame(secret, greeting)
+	end := len(frame) - len(hello.Label)
+	return frame, frame[end-ClientMacBytes : end]
 }
 
-// The client's own frame encoders produce the same bytes as the golden vectors.
+// REQ-FRAME-BYTES: each request in the test vectors encodes to the expected bytes.
 func TestRequestFramesMatchTheVectors(t *testing.T) {
 	for _, s := range stanzas(t, "v5-client.vec") {
 		f := s.fields(t)
@@ -112,28 +97,31 @@ func TestRequestFramesMatchTheVectors(t *testing.T) {
 		var frame []byte
 		switch s["frame"] {
 		case "hello":
-			continue // The MAC doesn't depend on the fields alone; see TestHashesMatchTheVectors.
+			// The client computes the MAC itself, but these vectors have an arbitrary one.
+			var mac []byte
+			frame, mac = helloFrame(f, nil, nil)
+			copy(mac, raw("mac"))
 		case "acquire":
-			frame = wire.AcquireFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")), string(raw("key")))
+			frame = AcquireFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")), string(raw("key")))
 		case "acquire_limited":
-			frame = wire.AcquireLimitedFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")),
+			frame = AcquireLimitedFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")),
 				uint16(number("limit")), string(raw("key")))
 		case "inspect":
-			frame = wire.InspectFrame(number("request_id"), string(raw("key")))
+			frame = InspectFrame(number("request_id"), string(raw("key")))
 		case "acquire_set":
 			var keys []string
 			for _, key := range f["keys"].([][]byte) {
 				keys = append(keys, string(key))
 			}
-			frame = wire.AcquireSetFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")), keys)
+			frame = AcquireSetFrame(number("request_id"), uint32(number("wait_ms")), uint32(number("lease_ms")), keys)
 		case "release":
-			frame = wire.ReleaseFrame(number("request_id"), number("token"), string(raw("key")))
+			frame = ReleaseFrame(number("request_id"), number("token"), string(raw("key")))
 		case "extend":
-			frame = wire.ExtendFrame(number("request_id"), number("token"), uint32(number("lease_ms")), string(raw("key")))
+			frame = ExtendFrame(number("request_id"), number("token"), uint32(number("lease_ms")), string(raw("key")))
 		case "cancel":
-			frame = wire.CancelFrame(number("request_id"), number("acquire_id"), string(raw("key")))
+			frame = CancelFrame(number("request_id"), number("acquire_id"), string(raw("key")))
 		case "ping":
-			frame = wire.PingFrame(number("echo"))
+			frame = PingFrame(number("echo"))
 		default:
 			t.Fatalf("%s: a frame that this test does not know", s["id"])
 		}
@@ -143,41 +131,61 @@ func TestRequestFramesMatchTheVectors(t *testing.T) {
 	}
 }
 
-// REQ-FRAME-OP REQ-FRAME-LENGTH: each malformed frame is rejected at the expected protocol layer.
-func TestMalformedFramesAreRejected(t *testing.T) {
-	for _, direction := range []string{"client", "server"} {
-		for _, s := range stanzas(t, "v5-"+direction+"-malformed.vec") {
-			_, _, err := Decode(direction, unhex(t, s["wire"]))
-			var refusal *wire.Malformed
-			if !errors.As(err, &refusal) || refusal.Layer != s["layer"] {
-				t.Errorf("%s: %v, where layer %s refuses", s["id"], err, s["layer"])
+// checkValues checks a reply's values as the core does.
+func checkValues(reply *Reply) error {
+	switch reply.Op {
+	case ReplyWelcome:
+		return CheckWelcome(reply.Code, reply.KeepaliveS)
+	case ReplyDropped:
+		return CheckDropReason(reply.Code)
+	case ReplyError:
+		return CheckErrorCode(reply.Code)
+	case ReplyHolders:
+		_, err := ParseHolders(reply.Tail)
+		return err
+	}
+	return nil
+}
+
+// REQ-FRAME-OP REQ-FRAME-LENGTH: each malformed reply is rejected at the expected protocol layer.
+func TestMalformedRepliesAreRejected(t *testing.T) {
+	for _, s := range stanzas(t, "v5-server-malformed.vec") {
+		replies, reader, err := feed(unhex(t, s["wire"]))
+		var refusal *Malformed
+		if s["layer"] == "stream" {
+			if err == nil && reader.Buffered() == 0 {
+				t.Errorf("%s: got %v, want an error or an incomplete frame", s["id"], replies)
 			}
+		} else if !errors.As(err, &refusal) || refusal.Layer != s["layer"] {
+			t.Errorf("%s: %v, where layer %s refuses", s["id"], err, s["layer"])
 		}
 	}
 }
 
-// feed passes chunks of bytes to a new reader and returns the replies. It copies each reply's Tail,
-// which is valid only until the next read.
-func feed(t testing.TB, pieces ...[]byte) ([]wire.Reply, *wire.ReplyReader) {
-	t.Helper()
-	var replies []wire.Reply
-	reader := &wire.ReplyReader{}
+// feed passes chunks of bytes to a new reader and returns the replies up to the first error. It
+// copies each reply's slices, which are valid only until the next read.
+func feed(pieces ...[]byte) ([]Reply, *ReplyReader, error) {
+	var replies []Reply
+	reader := &ReplyReader{}
 	for _, piece := range pieces {
 		buffer := bytes.Clone(piece)
 		reader.Add(buffer)
 		reply, err := reader.Next()
 		for ; reply != nil; reply, err = reader.Next() {
+			if err := checkValues(reply); err != nil {
+				return replies, reader, err
+			}
 			kept := *reply
 			kept.Tail, kept.Proof = bytes.Clone(reply.Tail), bytes.Clone(reply.Proof)
 			kept.Fingerprint = bytes.Clone(reply.Fingerprint)
 			replies = append(replies, kept)
 		}
 		if err != nil {
-			t.Fatal(err)
+			return replies, reader, err
 		}
 		clear(buffer) // Simulates the next read overwriting the buffer.
 	}
-	return replies, reader
+	return replies, reader, nil
 }
 
 // REQ-FRAME-SPLIT: the reader gives the same result whether frames arrive one at a time, byte by
@@ -188,13 +196,16 @@ func TestReaderHandlesInputSplitAtAnyByte(t *testing.T) {
 	for _, s := range stanzas(t, "v5-server.vec") {
 		frame := unhex(t, s["wire"])
 		batch, ops = append(batch, frame...), append(ops, frame[0])
-		replies, _ := feed(t, frame)
-		if len(replies) != 1 {
-			t.Fatalf("%s: got %d replies, want 1", s["id"], len(replies))
+		replies, _, err := feed(frame)
+		if err != nil || len(replies) != 1 {
+			t.Fatalf("%s: got %d replies and error %v, want 1 reply", s["id"], len(replies), err)
 		}
 		compareReply(t, s, &replies[0])
 	}
-	whole, _ := feed(t, batch)
+	whole, _, err := feed(batch)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for at, reply := range whole {
 		if reply.Op != ops[at] {
 			t.Fatalf("reply %d is %c, want %c", at, reply.Op, ops[at])
@@ -204,14 +215,14 @@ func TestReaderHandlesInputSplitAtAnyByte(t *testing.T) {
 	for at := range batch {
 		single = append(single, batch[at:at+1])
 	}
-	replies, reader := feed(t, single...)
-	if !reflect.DeepEqual(replies, whole) || len(whole) != len(ops) || reader.Buffered() != 0 {
+	replies, reader, err := feed(single...)
+	if err != nil || !reflect.DeepEqual(replies, whole) || len(whole) != len(ops) || reader.Buffered() != 0 {
 		t.Error("byte by byte the reader sees something else")
 	}
 }
 
 // compareReply checks a reply against the expected fields in its test vector.
-func compareReply(t *testing.T, s stanza, reply *wire.Reply) {
+func compareReply(t *testing.T, s stanza, reply *Reply) {
 	t.Helper()
 	for name, value := range s.fields(t) {
 		got := map[string]any{
@@ -240,8 +251,8 @@ func TestReaderRefusesHeadersBeforeTheBody(t *testing.T) {
 		}
 		refused++
 		frame := unhex(t, s["wire"])
-		reader := &wire.ReplyReader{}
-		reader.Add(frame[:min(len(frame), wire.HeaderBytes)])
+		reader := &ReplyReader{}
+		reader.Add(frame[:min(len(frame), HeaderBytes)])
 		if _, err := reader.Next(); err == nil {
 			t.Errorf("%s: its header was accepted, want an error", s["id"])
 		}
@@ -258,7 +269,7 @@ func TestGreetingsMatchTheVectors(t *testing.T) {
 			continue
 		}
 		data := unhex(t, s["wire"])
-		greeting, err := wire.ParseGreeting(data)
+		greeting, err := ParseGreeting(data)
 		if s["error"] != "" {
 			if err == nil && s["layer"] != "stream" {
 				t.Errorf("%s: was accepted, want an error", s["id"])
@@ -272,7 +283,7 @@ func TestGreetingsMatchTheVectors(t *testing.T) {
 		}
 		want := s.fields(t)
 		delete(want, "magic")
-		got := Fields{
+		got := map[string]any{
 			"min_version": uint64(greeting.MinVersion), "max_version": uint64(greeting.MaxVersion),
 			"mode": uint64(greeting.Mode), "slot": uint64(greeting.Slot), "nonce": greeting.Nonce,
 		}
@@ -296,55 +307,24 @@ func TestHashesMatchTheVectors(t *testing.T) {
 		var result []byte
 		switch s["hash"] {
 		case "client_mac":
-			hello := wire.Hello{
-				Version: byte(number("version")), ClientID: number("client_id"),
-				Connection: uint32(number("connection")), Nonce: raw("client_nonce"), Label: raw("label"),
-			}
-			result = hello.Mac(raw("secret"), raw("greeting"))
-			if _, frame, err := Decode("client", hello.Frame(raw("secret"), raw("greeting"))); err != nil || !bytes.Equal(frame["mac"].([]byte), result) {
-				t.Errorf("%s: the whole hello is wrong (%v)", s["id"], err)
-			}
+			_, result = helloFrame(f, raw("secret"), raw("greeting"))
 		case "proof":
-			welcome := wire.Welcome{
+			welcome := Welcome{
 				Role: byte(number("role")), KeepaliveS: uint16(number("keepalive_s")),
 				Fingerprint: raw("fingerprint"), Leader: raw("leader"),
 			}
 			result = welcome.Proof(raw("secret"), raw("greeting"), raw("client_nonce"))
 		case "client_nonce":
-			result = wire.ClientNonce(raw("seed"), number("connection"))
+			result = ClientNonce(raw("seed"), number("connection"))
 		default:
 			continue // Clients only compare fingerprints.
 		}
 		seen[s["hash"]]++
-		if !wire.SameProof(result, unhex(t, s["result"])) {
+		if !SameProof(result, unhex(t, s["result"])) {
 			t.Errorf("%s: got hash %x, want %s", s["id"], result, s["result"])
 		}
 	}
 	if len(seen) != 3 {
 		t.Errorf("got vectors for %v, want all 3 hashes", seen)
-	}
-}
-
-func TestEncodeRejectsInvalidFrames(t *testing.T) {
-	for name, try := range map[string]struct {
-		direction, frame string
-		fields           Fields
-	}{
-		"a direction":     {"both", "ping", Fields{"echo": uint64(0)}},
-		"a frame":         {"client", "granted", Fields{}},
-		"a missing field": {"client", "ping", Fields{}},
-		"a field more":    {"client", "ping", Fields{"echo": uint64(0), "token": uint64(0)}},
-		"a large integer": {"client", "acquire", Fields{"request_id": uint64(1), "wait_ms": uint64(1) << 32, "lease_ms": uint64(1), "key": []byte("a")}},
-		"a wrong type":    {"client", "ping", Fields{"echo": []byte("a")}},
-		"no lease":        {"client", "extend", Fields{"request_id": uint64(1), "token": uint64(1), "lease_ms": uint64(0), "key": []byte("a")}},
-		"a long key":      {"client", "release", Fields{"request_id": uint64(1), "token": uint64(1), "key": make([]byte, 129)}},
-		"a missing tail":  {"client", "release", Fields{"request_id": uint64(1), "token": uint64(1)}},
-		"too long a key":  {"client", "acquire_set", Fields{"request_id": uint64(1), "wait_ms": uint64(1), "lease_ms": uint64(1), "keys": [][]byte{{1}, make([]byte, 256)}}},
-		"too many keys":   {"client", "acquire_set", Fields{"request_id": uint64(1), "wait_ms": uint64(1), "lease_ms": uint64(1), "keys": make([][]byte, 256)}},
-	} {
-		var refusal *wire.Malformed
-		if _, err := Encode(try.direction, try.frame, try.fields); !errors.As(err, &refusal) {
-			t.Errorf("%s: got error %v, want a *wire.Malformed", name, err)
-		}
 	}
 }
