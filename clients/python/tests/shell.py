@@ -78,9 +78,15 @@ class Run:
         self.command = int(self.read_line())
 
     def read_line(self) -> str:
-        """Return the command's next line of output."""
+        """Return the command's next line of output, or "" at the end of its output."""
         assert self.process.stdout is not None
-        return self.process.stdout.readline().rstrip("\n")
+        line = b""
+        # Read byte by byte, because `select` doesn't see what a buffer has read ahead.
+        while True:
+            assert select.select([self.process.stdout], [], [], 2 * LONG)[0], f"stuck at {line!r}"
+            if (byte := os.read(self.process.stdout.fileno(), 1)) in (b"", b"\n"):
+                return line.decode()
+            line += byte
 
     @property
     def keeper(self) -> int:

@@ -16,7 +16,7 @@ import pytest
 import ticketing
 from ticketing import events
 from ticketing_server.testing import ServerProcess, ServerThread
-from waiting import LONG, UNIT, assert_empty, run
+from waiting import LONG, UNIT, assert_empty, revoke, run
 
 
 def test_acquire_release_extend_and_ping_succeed(server: ServerThread) -> None:
@@ -206,9 +206,9 @@ def test_calls_fail_after_close(server: ServerThread) -> None:
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
             ticket = await client.acquire("k")
-            lost = await client.acquire("l", lease=2)  # long enough to be read in time
-            while not lost.is_lost:
-                await asyncio.sleep(0.01)
+            lost = await client.acquire("l")
+            revoke(server, "l", lost.token)
+            assert await lost.wait_lost() is not None
         await client.close()
         for held in (ticket, lost):
             with pytest.raises(ticketing.LostError):
@@ -287,14 +287,14 @@ def test_a_running_block_keeps_its_unnamed_ticket(server: ServerThread) -> None:
     """REQ-TICKET-REACH: a running body keeps its ticket, even if no variable names it."""
 
     async def hold(client: ticketing.Client) -> None:
-        async with client.acquire("k", lease=3, auto_extend=True):
+        async with client.acquire("k", lease=5 * UNIT, auto_extend=True):
             await asyncio.sleep(4 * LONG)  # Cancelled before it completes.
 
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
             kept = asyncio.create_task(hold(client))
             for _ in range(20):
-                await asyncio.sleep(0.2)
+                await asyncio.sleep(0.3 * UNIT)
                 gc.collect()
                 assert await client.try_acquire("k") is None
             kept.cancel()
@@ -358,7 +358,7 @@ def test_the_client_works_on_uvloop(server: ServerThread) -> None:
         with pytest.raises(ticketing.ConnectionFailedError, match="connection refused"):
             await ticketing.connect("ticketing://127.0.0.1:1")
 
-    uvloop.run(main())
+    run(main, loop_factory=uvloop.new_event_loop)
     assert_empty(server)
 
 
@@ -379,8 +379,7 @@ def test_only_the_event_loop_uses_a_socket_that_it_was_given(server: ServerThrea
             kinds = [(await events.get()).kind for _ in range(3)]
         assert kinds == ["connected", "granted", "extended"]
 
-    with asyncio.Runner(loop_factory=OwningLoop) as runner:
-        runner.run(main())
+    run(main, loop_factory=OwningLoop)
 
 
 def test_another_event_loop_is_refused_before_anything_is_sent(server: ServerThread) -> None:

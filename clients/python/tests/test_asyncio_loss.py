@@ -3,29 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 
 import pytest
 import ticketing
 from ticketing_server.testing import ServerThread
-from waiting import LONG, assert_empty
+from waiting import LONG, assert_empty, revoke
 
 
-async def sleep_holding(client: ticketing.Client, *keys: str) -> None:
-    """Acquire the keys with short leases, and sleep until a ticket is lost."""
-    async with client.acquire(keys[0], lease=1):
-        if keys[1:]:
-            await sleep_holding(client, *keys[1:])
+async def lose_all(server: ServerThread, client: ticketing.Client, *keys: str) -> None:
+    """Acquire the keys in nested blocks, revoke all tickets, and sleep until that cancels them."""
+    async with AsyncExitStack() as blocks:
+        tickets = [await blocks.enter_async_context(client.acquire(key)) for key in keys]
+        for key, ticket in zip(keys, tickets, strict=True):
+            revoke(server, key, ticket.token)
         await asyncio.sleep(LONG)
+        pytest.fail("the block wasn't cancelled")
 
 
 async def hold_on_until_lost(
-    client: ticketing.Client, error: type[Exception] | None = None
+    server: ServerThread, client: ticketing.Client, error: type[Exception] | None = None
 ) -> None:
-    """Hold a ticket until it is lost.
+    """Revoke a ticket inside its block, and wait until the client notices.
 
     Losing the ticket cancels the `async with` block, but this function suppresses the cancellation.
     """
-    async with client.acquire("k", lease=1) as ticket:
+    async with client.acquire("k") as ticket:
+        revoke(server, "k", ticket.token)
         try:
             await asyncio.sleep(LONG)
         except asyncio.CancelledError:
@@ -37,20 +41,42 @@ async def hold_on_until_lost(
 def test_loss_cancels_the_body_and_is_reported(server: ServerThread, run) -> None:
     """Losing a ticket cancels its `async with` block and raises LostError.
 
-    Covers REQ-SCOPE-CANCELBODY, REQ-SCOPE-REPORT and REQ-LOST-EXPIRED.
+    Covers REQ-SCOPE-CANCELBODY and REQ-SCOPE-REPORT.
     """
 
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
             with pytest.raises(ticketing.LostError) as lost:
-                await sleep_holding(client, "k")
+                await lose_all(server, client, "k")
             assert lost.value.reason in ticketing.LostReason
             task = asyncio.current_task()
             assert task is not None
             assert task.cancelling() == 0
             await asyncio.sleep(0)  # no cancellation is still pending
             with pytest.raises(ticketing.LostError):
-                await sleep_holding(client, "outer", "inner")
+                await lose_all(server, client, "outer", "inner")
+
+    run(main)
+    assert_empty(server)
+
+
+def test_the_end_of_the_lease_cancels_the_body(server: ServerThread, run) -> None:
+    """REQ-LOST-EXPIRED REQ-SCOPE-CANCELBODY: a block doesn't outlast its lease."""
+    entered = asyncio.Event()
+
+    async def outlast(client: ticketing.Client, lease: float) -> None:
+        async with client.acquire("k", lease=lease):
+            entered.set()
+            await asyncio.sleep(LONG)
+            pytest.fail("the block wasn't cancelled")
+
+    async def main() -> None:
+        async with ticketing.connect(server.url) as client:
+            lease = 0.1
+            while not entered.is_set():  # A late grant raises LostError before the block begins.
+                with pytest.raises(ticketing.LostError):
+                    await outlast(client, lease)
+                lease *= 2
 
     run(main)
     assert_empty(server)
@@ -62,7 +88,7 @@ def test_loss_never_masks_the_bodys_error(server: ServerThread, run) -> None:
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
             with pytest.raises(ZeroDivisionError):
-                await hold_on_until_lost(client, ZeroDivisionError)
+                await hold_on_until_lost(server, client, ZeroDivisionError)
 
     run(main)
     assert_empty(server)
@@ -78,7 +104,7 @@ def test_a_block_that_ignores_the_loss_still_raises_lost_error(server: ServerThr
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
             with pytest.raises(ticketing.LostError):
-                await hold_on_until_lost(client)
+                await hold_on_until_lost(server, client)
 
     run(main)
     assert_empty(server)
@@ -90,11 +116,15 @@ def test_outer_cancellation_stays_a_cancellation(server: ServerThread, run) -> N
     The `async with` block still releases its ticket.
     """
 
+    async def time_out_holding(client: ticketing.Client) -> None:
+        async with asyncio.timeout(None) as timeout, client.acquire("k"):
+            timeout.reschedule(0)
+            await asyncio.sleep(LONG)
+
     async def main() -> None:
         async with ticketing.connect(server.url) as client:
             with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0.05), client.acquire("k"):
-                    await asyncio.sleep(LONG)
+                await time_out_holding(client)
             async with client.acquire("k", wait_timeout=LONG):
                 pass
 

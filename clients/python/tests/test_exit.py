@@ -11,9 +11,9 @@ from contextlib import ExitStack, suppress
 
 import pytest
 import ticketing.sync
-from codec import decode, encode
 from programs import run_program
 from scripted import welcome
+from server_side import decode_request, encode_reply
 from ticketing import _sync_ticket
 from ticketing_server.testing import ServerThread
 from waiting import LONG
@@ -146,15 +146,15 @@ def test_an_exit_reconnects_to_deliver_a_release(api: str) -> None:
 
     def script(connection: socket.socket) -> None:
         welcome(connection)
-        name, fields = decode("client", read_frame(connection))
+        name, fields = decode_request(read_frame(connection))
         if name == "acquire":
             connection.sendall(
-                encode("server", "granted", {"request_id": 1, "token": 7, "waited_ms": 0})
+                encode_reply("granted", {"request_id": 1, "token": 7, "waited_ms": 0})
             )
             read_frame(connection)
         elif name == "release":
             releases.put(fields["token"])
-            connection.sendall(encode("server", "released", {"request_id": fields["request_id"]}))
+            connection.sendall(encode_reply("released", {"request_id": fields["request_id"]}))
 
     with ScriptedServer(script) as scripted:
         run_program(LEAVING[api], scripted.url, prelude=PRELUDE)

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import ticketing
 from both_apis import fails, use
-from codec import encode
 from scripted import welcome
+from server_side import encode_reply
 from ticketing import TlsOptions
 from ticketing_server.authority import issue, new_authority
 from ticketing_server.testing import (
@@ -226,7 +226,7 @@ def test_replies_may_arrive_byte_by_byte() -> None:
             fields = {"request_id": request_id}
             if name == "granted":
                 fields |= {"token": request_id, "waited_ms": 0}
-            for byte in encode("server", name, fields):
+            for byte in encode_reply(name, fields):
                 connection.sendall(bytes([byte]))
 
     with ScriptedServer(script) as server:

@@ -14,7 +14,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import StatusCode
 from ticketing import otel
 from ticketing_server.testing import ServerThread
-from waiting import assert_empty
+from waiting import LONG, assert_empty, revoke
 
 EXPORTER = InMemorySpanExporter()
 trace.set_tracer_provider(TracerProvider())
@@ -102,12 +102,12 @@ def test_a_timeout_is_an_error_of_the_first_span(server: ServerThread) -> None:
 
 def test_a_lost_ticket_is_an_error_of_the_second_span(server: ServerThread) -> None:
     async def main() -> None:
-        async with ticketing.connect(server.url) as client:
-            with pytest.raises(ticketing.LostError):
-                async with otel.acquire(client, "a", lease=0.05):
-                    await asyncio.sleep(60)  # The block is cancelled when the lease ends.
+        async with ticketing.connect(server.url) as client, otel.acquire(client, "a") as ticket:
+            revoke(server, "a", ticket.token)
+            await asyncio.sleep(LONG)  # The loss cancels the block.
 
-    asyncio.run(main())
+    with pytest.raises(ticketing.LostError):
+        asyncio.run(main())
     found = spans()
     assert found["ticketing acquire"].status.status_code is StatusCode.UNSET
     assert found["ticketing hold"].status.status_code is StatusCode.ERROR

@@ -23,7 +23,7 @@ from ticketing_server.testing import (
     ServerThread,
     make_certificates,
 )
-from waiting import LONG, assert_empty
+from waiting import LONG, assert_empty, revoke
 
 SLEEP = "sleep 600"
 WITH_CHILDREN = f"{SLEEP} & {SLEEP} & {SLEEP}"
@@ -240,7 +240,7 @@ def test_kill_9_of_ticketing_run_kills_all_that_the_command_started(server: Serv
 
 
 def test_kill_9_of_the_keeper_exits_with_76(server: ServerThread) -> None:
-    with running(server.url, "k", "--lease", "2s", script=WITH_CHILDREN) as run:
+    with running(server.url, "k", "--lease", "3s", script=WITH_CHILDREN) as run:
         os.kill(run.keeper, signal.SIGKILL)
         code, errors = run.end()
         assert code == 76
@@ -251,7 +251,7 @@ def test_kill_9_of_the_keeper_exits_with_76(server: ServerThread) -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux ends a child with its parent")
 def test_kill_9_of_both_processes_at_once_ends_the_command(server: ServerThread) -> None:
-    with running(server.url, "k", "--lease", "2s", script=f"exec {SLEEP}") as run:
+    with running(server.url, "k", "--lease", "3s", script=f"exec {SLEEP}") as run:
         keeper = run.keeper
         os.kill(run.process.pid, signal.SIGSTOP)  # It must not notice the keeper's end.
         os.kill(keeper, signal.SIGKILL)
@@ -272,10 +272,13 @@ def test_commands_never_overlap_whatever_is_killed(server: ServerThread, tmp_pat
     runs = [Run(server.url, ["k"], script) for _ in range(10)]
     waiting = list(runs)
     chance = random.Random(1)
+
+    def running_now() -> list[Run]:
+        """Find the process that holds the key: it is the one whose command has produced output."""
+        return [run for run in waiting if select.select([run.process.stdout], [], [], 0)[0]]
+
     while waiting:
-        # Find the process that holds the key: it is the one whose command has produced output.
-        running_now = [run for run in waiting if select.select([run.process.stdout], [], [], 0)[0]]
-        for run in running_now:
+        for run in eventually(running_now, "the next command starts"):
             run.wait_started()
             time.sleep(chance.random() / 5)
             victim = chance.choice([run.process.pid, run.command, 0])
@@ -283,7 +286,6 @@ def test_commands_never_overlap_whatever_is_killed(server: ServerThread, tmp_pat
                 with suppress(ProcessLookupError):
                     os.kill(victim, signal.SIGKILL)
             waiting.remove(run)
-        time.sleep(0.01)
     for run in runs:
         written, _ = run.process.communicate(timeout=2 * LONG)
         assert written == ""
@@ -298,8 +300,8 @@ def release_by_force(url: str, run: Run, key: str) -> None:
 
 def test_a_lost_ticket_ends_the_command(server: ServerThread) -> None:
     script = f'trap "echo bye; exit 0" TERM; echo $TICKETING_TOKEN; {SLEEP} & wait'
-    with running(server.url, "k", "--lease", "2s", script=script) as run:
-        release_by_force(server.url, run, "k")
+    with running(server.url, "k", script=script) as run:
+        revoke(server, "k", int(run.read_line()))
         assert run.read_line() == "bye"
         code, errors = run.end()
         assert code == 76
@@ -316,9 +318,8 @@ def test_a_blocked_stderr_does_not_keep_the_command_alive(server: ServerThread) 
 
 
 def test_a_command_that_ignores_sigterm_is_killed(server: ServerThread) -> None:
-    options = ("k", "--lease", "2s", "--kill-after", "300ms")
-    with running(server.url, *options, script=DEAF) as run:
-        release_by_force(server.url, run, "k")
+    with running(server.url, "k", "--kill-after", "300ms", script=DEAF) as run:
+        revoke(server, "k", int(run.read_line()))
         assert run.end()[0] == 76
         assert not is_group_alive(run.command)
 

@@ -17,7 +17,7 @@ from ticketing import LostReason
 from ticketing.events import Event
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread
-from waiting import LONG, assert_empty
+from waiting import LONG, assert_empty, revoke
 
 
 def test_acquire_release_extend_and_ping_succeed(server: ServerThread) -> None:
@@ -109,12 +109,15 @@ def test_threads_share_a_client() -> None:
     assert tokens == sorted(set(tokens))
 
 
-def hold_until_lost(client: ticketing.sync.Client, error: type[Exception] | None = None) -> None:
-    """Hold a ticket in a `with` block until the ticket is lost.
+def hold_until_lost(
+    server: ServerThread, client: ticketing.sync.Client, error: type[Exception] | None = None
+) -> None:
+    """Revoke a ticket inside its `with` block, and wait until the client notices.
 
     If `error` was given, raise it at that point.
     """
-    with client.acquire("k", lease=1) as ticket:
+    with client.acquire("k") as ticket:
+        revoke(server, "k", ticket.token)
         assert ticket.wait_lost(LONG) in LostReason
         assert ticket.is_lost
         if error is not None:
@@ -130,9 +133,9 @@ def test_a_loss_is_raised_at_the_end_of_the_block(server: ServerThread) -> None:
     """
     with ticketing.sync.connect(server.url) as client:
         with pytest.raises(ticketing.LostError):
-            hold_until_lost(client)
+            hold_until_lost(server, client)
         with pytest.raises(ZeroDivisionError):
-            hold_until_lost(client, ZeroDivisionError)
+            hold_until_lost(server, client, ZeroDivisionError)
         with client.acquire("k") as ticket:
             assert ticket.wait_lost(0.01) is None
     assert_empty(server)
@@ -220,8 +223,7 @@ def test_a_hook_may_block_and_use_its_client(server: ServerThread) -> None:
             client.ping()
         assert seen == []
         go_on.set()
-        while "released" not in seen:
-            time.sleep(0.005)
+        eventually(lambda: "released" in seen, lambda: seen)
     assert seen[:3] == ["connected", "granted", "released"]
 
 
@@ -242,10 +244,10 @@ def test_close_fails_waiting_and_later_calls(server: ServerThread) -> None:
     """REQ-SHUT-AFTER: closing a client makes pending and subsequent calls fail."""
     client = ticketing.sync.connect(server.url)
     ticket = client.acquire("k")
-    with ThreadPoolExecutor(10) as pool:
+    # If the test fails, closing the client ends the calls that the pool waits for.
+    with ThreadPoolExecutor(10) as pool, client:
         waits = [pool.submit(client.acquire, "k") for _ in range(10)]
-        while server.counters().waiters_attached < 10:
-            time.sleep(0.005)
+        eventually(lambda: server.counters().waiters_attached == 10, "ten waiters")
         closes = [threading.Thread(target=client.close) for _ in range(3)]
         for thread in closes:
             thread.start()
@@ -255,7 +257,7 @@ def test_close_fails_waiting_and_later_calls(server: ServerThread) -> None:
         for thread in closes:
             thread.join(LONG)
             assert not thread.is_alive()
-    assert ticket.wait_lost() is ticketing.LostReason.CLOSED
+    assert ticket.wait_lost(LONG) is ticketing.LostReason.CLOSED
     for use in (ticket.release, lambda: ticket.extend(1), ticket.hand_over):
         with pytest.raises(ticketing.LostError):
             use()

@@ -16,6 +16,7 @@ from ticketing._driver import runner, thread
 from ticketing._host import threads
 from ticketing._host.threads import HAS_EVENTFD, SocketPair
 from ticketing._options import Options
+from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 from waiting import LONG, UNIT
 
@@ -63,8 +64,7 @@ def test_a_waiting_caller_is_served_after_a_reconnect(server: ServerThread) -> N
     with ticketing.sync.connect(server.url) as client, ThreadPoolExecutor(1) as pool:
         with client.acquire("k"):
             waiting = pool.submit(client.acquire, "k")
-            while not client.inspect("k").waiter_count:
-                assert not waiting.done()
+            eventually(lambda: client.inspect("k").waiter_count, lambda: waiting)
             (connection,) = client._runner_here().driver.connections.values()
             connection.socket.shutdown(socket.SHUT_RDWR)
         waiting.result(LONG).release()

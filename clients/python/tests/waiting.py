@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from ticketing_server.serve import Service
 from ticketing_server.testing import ServerThread
 
 UNIT = float(os.environ.get("TEST_TIME_SCALE") or 1)
@@ -31,6 +32,16 @@ def run(
 
     with asyncio.Runner(loop_factory=loop_factory) as runner:
         return runner.run(bounded())
+
+
+def revoke(server: ServerThread, key: str, token: int) -> None:
+    """End a ticket as an operator would, so that a test needn't wait for a lease to run out."""
+
+    def force_release(service: Service) -> bool:
+        service.server.begin_turn()
+        return service.server.dispatcher.force_release(key.encode(), token)
+
+    assert server.call(force_release)
 
 
 def assert_empty(server: ServerThread) -> None:

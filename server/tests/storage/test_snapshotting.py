@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import WAIT_S, eventually_async
 from ticketing_server.cluster import entries as payloads
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -129,13 +130,12 @@ def test_cancelling_a_snapshot_ends_the_helper_process(
 ) -> None:
     async def cancel() -> None:
         making = asyncio.create_task(make_snapshot(tmp_path, index=20))
-        while not started:
-            await asyncio.sleep(0.01)
+        await eventually_async(lambda: started, lambda: making)
         making.cancel()
         with pytest.raises(asyncio.CancelledError):
             await making
 
-    asyncio.run(asyncio.wait_for(cancel(), 60))
+    asyncio.run(asyncio.wait_for(cancel(), 2 * WAIT_S))
     ((child, _),) = started
     assert child.returncode is not None
     with pytest.raises(ProcessLookupError):

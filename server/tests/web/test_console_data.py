@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ticketing_conformance.polling import eventually, eventually_async
 from ticketing_server.dispatcher.interface import Counters, KeyPage
 from ticketing_server.driver.walker import Walker
 from ticketing_server.protocol.limits import Limits
@@ -16,7 +17,7 @@ from ticketing_server.table.reports import Histogram
 from ticketing_server.testing import ServerThread
 from ticketing_server.web.costly import CHEAP_S
 from ticketing_server.web.health import health
-from ticketing_server.web.history import INTERVAL_S, SAMPLES_MAX, History, Sample, quantile
+from ticketing_server.web.history import INTERVAL_S, SAMPLES_MAX, History, quantile
 from ticketing_server.web.metrics import ServerState
 from ticketing_server.web.queries import Queries
 from ticketing_server.web.site import Request
@@ -96,10 +97,9 @@ def test_what_is_applied_again_after_a_restart_is_no_load(tmp_path: Path) -> Non
         for number in range(100):
             holder.hold(b"%d" % number)
     with ServerThread(data_dir=str(tmp_path)) as server:
-        samples: list[Sample] = []
-        while not samples:
-            samples = server.call(lambda service: list(service._history._samples))
-            time.sleep(0.01)
+        samples = eventually(
+            lambda: server.call(lambda service: list(service._history._samples)), "a sample"
+        )
         assert (samples[0].requests, samples[0].tickets) == (0, 100)
 
 
@@ -188,8 +188,7 @@ def test_the_overview_gets_its_keys_even_if_they_take_longer_than_it_waits() -> 
         queries = queries_of(dispatcher)
         request = Request("GET", "/console/keys", {}, is_local=True)
         asked = asyncio.create_task(queries.answer("keys", request))
-        while not dispatcher.searches:
-            await asyncio.sleep(0)
+        await eventually_async(lambda: dispatcher.searches, "the search begins", every_s=0)
         asked.cancel()
         assert (await queries.answer("keys", request)).status == 200
         return dispatcher.searches
