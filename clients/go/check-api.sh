@@ -2,7 +2,7 @@
 # Fails if the API of a release was changed or removed, or if a program written against it no longer
 # works. The argument is a folder with that release's sources, named after its commit.
 set -eu
-released=$(cd "$1/clients/go" && pwd)
+sources=$(cd "$1/clients/go" && pwd)
 commit=$(basename "$1")
 cd "$(dirname "$0")"
 client=$PWD
@@ -10,6 +10,13 @@ work=$(mktemp -d)
 ../test-server.sh --listen 127.0.0.1:0 --http-listen 127.0.0.1:0 --ready-file "$work/ready" 2> "$work/log" &
 server=$!
 trap 'kill $server; wait; rm -rf "$work"' EXIT
+
+# The module's path has the repository's owner, which may have changed since the release.
+released=$work/sources
+cp -R "$sources" "$released"
+old=$(sed -n 's/^module //p' "$released/go.mod")
+new=$(sed -n 's/^module //p' go.mod)
+find "$released" \( -name '*.go' -o -name go.mod \) -exec sed -i.old "s|$old|$new|g" {} +
 
 GOBIN=$work go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
 for module in . gocronlock; do

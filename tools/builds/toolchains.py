@@ -20,6 +20,8 @@ from pathlib import Path
 from ticketing_conformance.adapters.languages import ROOT_DIR
 from ticketing_spec.own_tools import FOLDER, PROGRAMS
 
+from tools.builds.versions import numbers
+
 POSTGRESQL_VERSIONS = Path("/usr/lib/postgresql")
 """Debian installs each version's server here, and doesn't put it on the PATH."""
 PYTHONS = ("python3.11", "python3.15")
@@ -47,18 +49,24 @@ class Tool:
     """
     needs: str = ""
     """A program that `command` needs, such as `npm`."""
-    launcher: str = ""
-    """A shell script that starts the installed tool. It is saved under the name `probe`."""
+    executable: Path | None = None
+    """The program that `command` installs. A launcher with the name `probe` starts it."""
+    must_be_own: bool = False
+    """Whether only our launcher counts, and not the system's program of that name."""
 
     def is_there(self) -> bool:
         """Return whether the tool is already installed."""
-        return find_program(self.probe) is not None or (ROOT_DIR / self.probe).exists()
+        found, launcher = find_program(self.probe), PROGRAMS / self.probe
+        if self.executable and (self.must_be_own or found == str(launcher)):
+            return launcher.exists() and self.executable.exists()
+        return found is not None or (ROOT_DIR / self.probe).exists()
 
 
 def find_program(name: str) -> str | None:
     """Return the path of a program that is on the PATH or belongs to Debian's PostgreSQL."""
-    folders = sorted(map(str, POSTGRESQL_VERSIONS.glob("*/bin")), reverse=True)
-    return shutil.which(name) or shutil.which(name, path=os.pathsep.join(folders))
+    found = POSTGRESQL_VERSIONS.glob("[0-9]*/bin")
+    folders = sorted(found, key=lambda it: numbers(it.parent.name), reverse=True)
+    return shutil.which(name) or shutil.which(name, path=os.pathsep.join(map(str, folders)))
 
 
 def from_conda(name: str, what_for: str, program: str, package: str, path: str = "") -> Tool:
@@ -69,7 +77,7 @@ def from_conda(name: str, what_for: str, program: str, package: str, path: str =
     prefix = FOLDER / "conda" / program
     executable = prefix / (path or f"bin/{program}")
     tool = off_the_path(name, what_for, prefix, program, package)
-    return replace(tool, probe=program, launcher=_launcher(executable))
+    return replace(tool, probe=program, executable=executable)
 
 
 def off_the_path(name: str, what_for: str, prefix: Path, program: str, package: str) -> Tool:
@@ -84,17 +92,21 @@ def off_the_path(name: str, what_for: str, prefix: Path, program: str, package: 
     )
 
 
-def unpacked(what_for: str, program: str, package: str) -> Tool:
-    """Return a tool from a Debian package that would start a server if it were installed."""
+def unpacked(what_for: str, program: str, packages: str) -> Tool:
+    """Return a tool from a Debian package that would start a server if it were installed.
+
+    `packages` may name several, separated by spaces. The first that exists is used.
+    """
     prefix = FOLDER / "debian" / program
-    script = 'mkdir -p "$1" && cd "$1" && apt-get download "$2" && dpkg-deb -x *.deb . && rm *.deb'
+    download = " || ".join(f"apt-get download {name}" for name in packages.split())
+    script = f'mkdir -p "$1" && cd "$1" && ({download}) && dpkg-deb -x *.deb . && rm *.deb'
     return Tool(
         program,
         what_for,
         program,
-        command=("sh", "-c", script, "sh", str(prefix), package),
+        command=("sh", "-c", script, "sh", str(prefix)),
         needs="apt-get",
-        launcher=_launcher(prefix / "usr" / "bin" / program),
+        executable=prefix / "usr" / "bin" / program,
     )
 
 
@@ -105,7 +117,7 @@ def _launcher(executable: Path) -> str:
 TOOLS = (
     Tool("C compiler", "load generator, C constants", "gcc", ("gcc", "libc6-dev")),
     Tool("make", "load generator", "make", ("make",)),
-    Tool("C++ compiler", "C client", "g++", ("g++",)),
+    Tool("C++ compiler", "C client, fuzzing in Rust", "g++", ("g++",)),
     Tool("CMake", "C client", "cmake", ("cmake",)),
     Tool("pkg-config", "C client", "pkg-config", ("pkg-config",)),
     Tool("OpenSSL", "TLS of the C client", "/usr/include/openssl/ssl.h", ("libssl-dev",)),
@@ -168,7 +180,8 @@ TOOLS = (
     from_conda("Redis", "the bench's peer", "redis-server8", "redis-server=8", "bin/redis-server"),
     from_conda("Valkey", "the bench's peer", "valkey-server", "valkey-server=9"),
     from_conda("MySQL", "the fencing recipes", "mysqld", "mysql-server=9"),
-    unpacked("the alert rules", "promtool", "prometheus"),
+    # Debian 13 has a package for promtool, and in Debian 12 it is part of Prometheus.
+    unpacked("the alert rules", "promtool", "promtool prometheus"),
     unpacked("the alerts on real nodes", "prometheus", "prometheus"),
     Tool("curl", "the runbooks", "curl", ("curl",)),
     Tool("ping", "the troubleshooting page's MTU test", "ping", ("iputils-ping",)),
@@ -262,15 +275,22 @@ def run_command(tool: Tool, root: Path = ROOT_DIR) -> bool:
         return False
     if subprocess.run(tool.command, cwd=root, check=False).returncode:
         return False
-    if tool.launcher:
+    if tool.executable:
+        if not tool.executable.exists():
+            print(f"the package of {tool.name} has no {tool.executable}")
+            return False
         PROGRAMS.mkdir(parents=True, exist_ok=True)
-        (PROGRAMS / tool.probe).write_text(tool.launcher)
+        (PROGRAMS / tool.probe).write_text(_launcher(tool.executable))
         (PROGRAMS / tool.probe).chmod(0o755)
     return True
 
 
-def main(tools: Sequence[Tool] = TOOLS) -> int:
-    """Install all missing tools, and return 1 if any are still missing afterwards."""
+def main(tools: Sequence[Tool] = TOOLS, own: Sequence[str] = ()) -> int:
+    """Install all missing tools, and return 1 if any are still missing afterwards.
+
+    The programs in `own` are installed even if the system has them.
+    """
+    tools = [replace(tool, must_be_own=tool.probe in own) for tool in tools]
     before = missing(tools)
     for tool in before:
         print(f"missing: {tool.name} ({tool.what_for})")
@@ -289,4 +309,13 @@ def main(tools: Sequence[Tool] = TOOLS) -> int:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="./nox -s toolchains --")
     parser.add_argument("level", nargs="?", choices=LEVEL_TOOLS, help="add this level's tools")
-    sys.exit(main((*TOOLS, *LEVEL_TOOLS.get(parser.parse_args().level, ()))))
+    parser.add_argument(
+        "--own",
+        action="append",
+        default=[],
+        choices=[tool.probe for tool in TOOLS if tool.executable],
+        metavar="PROGRAM",
+        help=f"install it even if the system has it; to use it, put {PROGRAMS} first on the PATH",
+    )
+    options = parser.parse_args()
+    sys.exit(main((*TOOLS, *LEVEL_TOOLS.get(options.level, ())), options.own))

@@ -43,13 +43,14 @@ def lacks(program: str) -> str:
     except (OSError, subprocess.SubprocessError):
         return f"{needed} (`{' '.join(command)}` fails)"
     found = _VERSION.search((done.stdout or done.stderr).decode(errors="replace"))
-    if found and _numbers(found[0]) < _numbers(MINIMUMS[program]):
+    if found and numbers(found[0]) < numbers(MINIMUMS[program]):
         return f"{needed} (found {found[0]})"
     return ""
 
 
-def _numbers(version: str) -> list[int]:
-    return [int(number) for number in version.split(".")]
+def numbers(version: str) -> list[int]:
+    """Return a version in a form that sorts correctly: as text, 0.10 comes before 0.9."""
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def main(programs: Sequence[str]) -> str | None:

@@ -20,6 +20,7 @@ from tools.checks.parts import (
     each,
     exit_hook,
     fast_pytest,
+    fuzz_rust,
     generated,
     harness,
     plain_pytest,
@@ -168,6 +169,7 @@ def before_release() -> Iterator[Part]:
         yield building(pytest_in_turn(f"quickstart/{name}", test), name)
     yield pytest("quickstart/pages", f"{QUICKSTARTS} -k 'not of_a_language'")
     yield from packages()
+    yield run("new-owner", "python -m tools.trials.new_owner", needs="go")
     yield with_arm64(alone(server_suite("arm64/server", ON_ARM64)))
     yield with_arm64(alone(with_ticketingd(pytest_in_turn("arm64/mixed", "deploy/arm64"))))
     yield from map(exit_hook, PYTHONS)
@@ -182,12 +184,10 @@ def bugs() -> Iterator[Part]:
     yield sim("sim/bugs-in-lockstep", "--bugs --lockstep", needs="cargo")
     yield sim("sim/bugs-in-rust", "--bugs --node=native", needs="cargo")
     yield search("search/bugs", "--bugs")
-    yield run("fuzz", "./nox -s fuzz", slots=CORES)
+    yield run("fuzz/python", "./nox -s fuzz -- --only=python", slots=CORES)
+    yield building(fuzz_rust("ticketingd", slots=CORES), ENGINE)
+    yield fuzz_rust("rust")
     yield from task_parts("fuzz")
-    # Running these needs cargo-fuzz, so they are only compiled.
-    crates = ("server/engine/ticketingd", "clients/rust")
-    lines = (f"cargo check --manifest-path={crate}/fuzz/Cargo.toml" for crate in crates)
-    yield run("rust-fuzz-targets", *lines, needs="cargo", slots=CORES)
 
 
 def machines() -> Iterator[Part]:

@@ -24,9 +24,10 @@ def check(tag: str) -> None:
     # Otherwise npm would refuse the package, and Go and Helm would look in the wrong place.
     running_in = os.environ.get("GITHUB_REPOSITORY")
     if running_in and not REPOSITORY.endswith(f"/{running_in}"):
-        raise SystemExit(
-            f"the packages name {REPOSITORY}, but this is {running_in}: see docs/releasing.md"
-        )
+        owner, _, name = running_in.partition("/")
+        is_owner_wrong = REPOSITORY.endswith(f"/{name}")
+        cure = f"run ./nox -s owner -- {owner}" if is_owner_wrong else "see docs/releasing.md"
+        raise SystemExit(f"the packages name {REPOSITORY}, but this is {running_in}: {cure}")
     heading = rf"(?m)^## {re.escape(tag[1:])} – \d{{4}}-\d\d-\d\d$"
     if not re.search(heading, (ROOT / "CHANGELOG.md").read_text("utf-8")):
         raise SystemExit(f"CHANGELOG.md needs the heading '## {tag[1:]} – YYYY-MM-DD'")

@@ -86,6 +86,10 @@ dotnet add package Ticketing.AspNetCore
 }
 """Maps each README that a registry shows to the steps for installing from that registry."""
 _FROM_CLONE = re.compile(r"(?ms)^<!-- from the clone -->\n.*?^<!-- end of from the clone -->\n")
+_TEAMS_BUILD = re.compile(
+    r"(?ms)^## In a team's build\n.*?(?=^## )| For a project that [^.]*\(#in-a-teams-build\)\."
+)
+"""The steps for sharing a clone, and the sentence that points to them. A registry replaces both."""
 _PACKAGED = re.compile(r"(clients/.+|server|server/.+)/(README|CHANGELOG)\.md")
 _CODE_OR_LINK = re.compile(
     r"^ *```.*?^ *```|`[^`\n]*`"
@@ -121,7 +125,7 @@ def with_registry_install(page: str, name: str) -> str:
     page, count = _FROM_CLONE.subn(lambda _: FROM_REGISTRY[name], page)
     if count != 1:
         raise SystemExit(f"{name} needs one part between the `from the clone` comments")
-    return page
+    return _TEAMS_BUILD.sub("", page)
 
 
 def snapshot_to(folder: Path, root: Path = ROOT) -> None:
@@ -131,7 +135,10 @@ def snapshot_to(folder: Path, root: Path = ROOT) -> None:
 
 
 def copy_to(folder: Path, root: Path = ROOT) -> None:
-    """Make `folder` a git repository with the release's tags, whose READMEs suit a registry."""
+    """Make `folder` a git repository with the release's tags, whose READMEs suit a registry.
+
+    Its HEAD is the clone's commit, because Cargo and NuGet write HEAD into their packages.
+    """
     tag = f"v{current(root)}"
     for name in filter(_PACKAGED.fullmatch, _copy(folder, root)):
         page = with_registry_install((folder / name).read_text("utf-8"), name)
@@ -139,6 +146,10 @@ def copy_to(folder: Path, root: Path = ROOT) -> None:
     _commit(folder, tag)
     for prefix in ("", "clients/go/", "clients/go/gocronlock/"):
         subprocess.run(["git", "tag", "--no-sign", prefix + tag], cwd=folder, check=True)
+    ask = ["git", "rev-parse", "HEAD", "--git-path", "objects"]
+    head, objects = subprocess.check_output(ask, cwd=root, encoding="utf-8").splitlines()
+    (folder / ".git/objects/info/alternates").write_bytes(bytes((root / objects).resolve()) + b"\n")
+    subprocess.run(["git", "update-ref", "--no-deref", "HEAD", head], cwd=folder, check=True)
 
 
 def _copy(folder: Path, root: Path) -> list[str]:

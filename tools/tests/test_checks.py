@@ -160,7 +160,8 @@ def listed(capsys):
 
 def test_fuzzing_and_deliberate_bugs_have_their_own_level(listed):
     own = set(listed("bugs"))
-    assert {"fuzz", "fuzz/c", "fuzz/go", "mutants", "sim/bugs"} <= own
+    assert {f"fuzz/{name}" for name in ("python", "ticketingd", "rust", "c", "go")} <= own
+    assert {"mutants", "sim/bugs"} <= own
     assert not own & {*listed("tests"), *listed("ci"), *listed("full")}
     assert listed("full", "--only=mutants") == ["mutants"]
 

@@ -14,7 +14,14 @@ from tools.builds.environments import ROOT
 from tools.release import version
 from tools.release.__main__ import SERVERS, check
 from tools.release.recipes import RECIPES
-from tools.release.source import REPOSITORY, copy_to, relative_links, with_absolute_links
+from tools.release.source import (
+    FROM_REGISTRY,
+    REPOSITORY,
+    copy_to,
+    relative_links,
+    with_absolute_links,
+    with_registry_install,
+)
 from tools.trials.packages import faults_of
 
 NOT_OUR_VERSION = re.compile(
@@ -22,6 +29,10 @@ NOT_OUR_VERSION = re.compile(
     r"|^tools/constraints\.txt"
 )
 """Files in which a version is history, an example, or that of another project."""
+
+
+def head_of(folder: Path) -> str:
+    return subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=folder, text=True).strip()
 
 
 def test_all_packages_have_one_version() -> None:
@@ -70,6 +81,21 @@ def test_a_repository_that_the_packages_do_not_name_is_refused(
         check(f"v{version.current()}")
 
 
+def test_an_owner_in_another_case_is_refused_with_the_cure(monkeypatch: pytest.MonkeyPatch) -> None:
+    name = REPOSITORY.split("/")[-2].swapcase()
+    monkeypatch.setenv("GITHUB_REPOSITORY", f"{name}/ticketing")
+    with pytest.raises(SystemExit, match=f"./nox -s owner -- {name}"):
+        check(f"v{version.current()}")
+
+
+@pytest.mark.parametrize("name", FROM_REGISTRY)
+def test_a_registrys_page_sends_nobody_to_a_clone(name: str) -> None:
+    own = (ROOT / name).read_text("utf-8")
+    page = with_registry_install(own, name)
+    assert re.findall(r"(?i)your\sclone|\$clone|in.a.team'?s.build", page) == []
+    assert page.endswith(own[own.rindex("\n## ") :])
+
+
 def test_links_become_absolute_and_code_stays() -> None:
     kept = "`f[T](x)` [d](https://example.org/a)\n```go\nf[T](x)\n```\n"
     page = f'{kept}[`a`](../../README.md#try-it) [b](#tls) <img src="c.svg">\n[e]: examples\n'
@@ -87,6 +113,58 @@ def test_a_package_with_a_relative_link_or_without_its_url_fails(tmp_path: Path)
     link, url = faults_of(wheel)
     assert link.endswith("relative link b.md")
     assert url.endswith(f"doesn't name {REPOSITORY}")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("a.nuspec", f'<repository type="git" url="{REPOSITORY}" commit="COMMIT" />'),
+        ("a-1/.cargo_vcs_info.json", '{"git": {"sha1": "COMMIT"}}'),
+    ],
+)
+def test_a_package_that_names_an_unknown_commit_fails(name: str, text: str, tmp_path: Path) -> None:
+    def faults(commit: str) -> list[str]:
+        with zipfile.ZipFile(package := tmp_path / "a.zip", "w") as archive:
+            archive.writestr("README.md", "")
+            archive.writestr(name, text.replace("COMMIT", commit))
+        return list(faults_of(package))
+
+    assert faults(head_of(ROOT)) == []
+    (fault,) = faults("1" * 40)
+    assert fault.endswith(f"names the commit {'1' * 40}, which this clone lacks")
+
+
+def test_the_copy_has_the_clones_commit_and_tags_its_own_files(tmp_path: Path) -> None:
+    def git(folder: Path, *words: str) -> str:
+        author = ("-c", "user.name=a", "-c", "user.email=a@a.invalid", "-c", "commit.gpgsign=false")
+        return subprocess.check_output(["git", *author, *words], cwd=folder, text=True)
+
+    clone, copy = tmp_path / "clone", tmp_path / "copy"
+    (source := clone / version.SOURCE).parent.mkdir(parents=True)
+    source.write_text("1.2.3")
+    git(clone, "init", "--quiet")
+    git(clone, "commit", "--allow-empty", "--message=empty")
+    copy_to(copy, clone)
+    assert head_of(copy) == head_of(clone)
+    assert git(copy, "show", f"v1.2.3:{version.SOURCE}") == "1.2.3"
+
+
+def test_the_trial_on_intel_macs_takes_an_older_wheel_instead_of_compiling() -> None:
+    # cryptography has no wheels for them from version 49 on.
+    (install,) = re.findall(r".*pip install.*/server.*", RECIPES["table"].install["wheel"])
+    assert "--prefer-binary" in install.split()
+
+
+def test_dependabot_watches_folders_that_have_its_manifests() -> None:
+    manifests = {"cargo": "Cargo.lock", "pip": "pyproject.toml", "github-actions": "action.yml"}
+    watched = {
+        ROOT / folder.lstrip("/") / manifests[update["package-ecosystem"]]
+        for update in yaml.safe_load((ROOT / ".github/dependabot.yml").read_text())["updates"]
+        for folder in update["directories"]
+        if folder != "/"
+    }
+    assert all(path.exists() for path in watched)
+    assert watched > set(ROOT.glob(".github/actions/*/action.yml"))
 
 
 def test_the_workflow_publishes_every_package() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import io
 import re
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -14,6 +15,7 @@ from pathlib import Path
 
 from ticketing_server.testing import ServerProcess
 
+from tools.builds.environments import ROOT
 from tools.release.recipes import RECIPES, Recipe
 from tools.release.source import REPOSITORY, relative_links
 from tools.trials import quickstart
@@ -21,6 +23,8 @@ from tools.trials import quickstart
 ARCHIVES = (".whl", ".nupkg", ".gem", ".crate", ".tgz", ".gz")
 PAGES = ("README.md", "METADATA", "PKG-INFO")
 MANIFESTS = ("METADATA", "package.json", "Cargo.toml", ".nuspec")
+COMMIT = re.compile(rb'(?:\bcommit=|"sha1": )"(\w+)"')
+"""How a nuspec and a crate name their commit."""
 LOCKED = re.compile(r"I hold orders/42 with token [1-9]\d*")
 
 
@@ -57,6 +61,9 @@ def faults_of(package: Path) -> Iterator[str]:
             and REPOSITORY.encode() not in head
         ):
             yield f"{name} in {package.name} doesn't name {REPOSITORY}"
+        for commit in map(bytes.decode, COMMIT.findall(data)):
+            if subprocess.call(["git", "cat-file", "-e", commit], cwd=ROOT):
+                yield f"{name} in {package.name} names the commit {commit}, which this clone lacks"
 
 
 def take_a_lock(recipe: Recipe, way: str, url: str) -> None:

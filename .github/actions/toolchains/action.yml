@@ -33,6 +33,8 @@ runs:
       shell: bash
       env:
         LEVEL: ${{ inputs.level }}
+      # The runner brings Helm 3 and .NET SDK 10. The chart's tests need Helm 4, and those for .NET Standard need SDK 8.
       run: |
-        sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ./nox -s toolchains -- ${LEVEL:+"$LEVEL"}
+        sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ./nox -s toolchains -- --own=helm --own=dotnet ${LEVEL:+"$LEVEL"}
         sudo chown -R "$USER" "$HOME"
+        echo "${XDG_CACHE_HOME:-$HOME/.cache}/ticketing/bin" >> "$GITHUB_PATH"
