@@ -2,5 +2,5 @@
 
 module Ticketing
   # The version of this gem.
-  VERSION = '0.9.0'
+  VERSION = '0.10.0'
 end
