@@ -6,6 +6,8 @@ import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from ticketing_conformance.streams import the_spec
+
 Value = int | str
 
 # Times are in milliseconds. They are odd, so that two deadlines rarely coincide.
@@ -199,4 +201,9 @@ def generate(seed: int, *, stalls: bool = False) -> list[Step]:
     is_used |= {"acquire": True, "sleep": True, "stall": stalls}
     weights = [kind.weight * is_used[verb] for verb, kind in KINDS.items()]
     verbs = chance.choices(list(KINDS), weights, k=chance.randint(10, 70))
-    return [client, *(_draw(verb, chance) for verb in verbs)]
+    steps = [_draw(verb, chance) for verb in verbs]
+    if client.arguments["url"] in _NAMED_URLS and chance.random() < 0.2:
+        # The trace begins shortly before the client looks up all its names again.
+        ms = the_spec().constant("client_refresh_ms") - chance.randrange(20_000)
+        steps.insert(0, Step("sleep", {"ms": ms}))
+    return [client, *steps]
