@@ -8,6 +8,7 @@ from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX
 from ticketing_server.cluster.serving import OUTSTANDING_MAX
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.messages import Entry
+from ticketing_server.table.interface import SHARE_MAX
 from ticketing_sim.program import Program
 from ticketing_sim.python_node import PYTHON
 from ticketing_spec.codec import encode
@@ -177,6 +178,36 @@ def test_a_busy_client_leaves_room_in_the_log_for_others(node_kind: Program) -> 
     host.feed(busy, requests(first=1, count=2_000))
     host.feed(quiet, requests(first=9_000, count=1))
     assert requests(first=9_000, count=1) in unsynced(host)[-1].payload
+
+
+def flooded(node_kind: Program, sent: list[bytes]) -> tuple[Network, Host]:
+    """Return a server with a stalled disk, to which each client has sent its bytes in one turn."""
+    network, host = idle_durable_server(node_kind)
+    clients = [host.welcome(client=1 + number)[0] for number in range(len(sent))]
+    network.settle()
+    host.syncs = False
+    for peered, data in zip(clients, sent, strict=True):
+        host.node.serving.feed(peered.number, data, host.now)
+    host.turn()
+    return network, host
+
+
+@pytest.mark.parametrize("busy", [1, 20])
+def test_no_busy_client_gets_more_than_its_share_before_a_quiet_one(
+    node_kind: Program, busy: int
+) -> None:
+    quiet = requests(first=9_000, count=1)
+    network, host = flooded(node_kind, [requests(first=1, count=SHARE_MAX + 70)] * busy + [quiet])
+    host.syncs = True
+    host.sync()
+    network.settle()
+    log = b"".join(entry.payload for entry in host.disk.entries.values())
+    assert log.index(quiet) < log.index(requests(first=SHARE_MAX + 1, count=1))
+
+
+def test_only_two_full_entries_wait_to_be_applied(node_kind: Program) -> None:
+    _, host = flooded(node_kind, [requests(first=1, count=SHARE_MAX - 1)] * 40)
+    assert len(unsynced(host)) == 2
 
 
 def test_large_turns_are_cut_into_entries(node_kind: Program) -> None:
