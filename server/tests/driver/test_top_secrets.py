@@ -10,6 +10,7 @@ import pytest
 from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.event_log import USAGE_FRESH_S, TopSecrets
 from ticketing_server.driver.logger import Logger
+from ticketing_server.protocol import constants_gen as c
 from ticketing_server.testing import ServerThread
 
 from tests.plain_client import PlainClient
@@ -25,7 +26,9 @@ def test_a_count_is_made_in_steps(resource: str, tmp_path: Path) -> None:
         PlainClient(server.address, B) as client,
     ):
         for number in range(count):
-            client.hold(b"b/%d" % number, WAIT_MS)
+            client.acquire(b"b/%d" % number, lease_ms=WAIT_MS)
+        for _ in range(count):
+            assert client.read_frame()[0] == c.REPLY_GRANTED
         add_waiters(client, b"b/0", count)
         *steps, usage = server.call(lambda service: list(service.server.dispatcher.usage(resource)))
     assert usage == ("b", count)

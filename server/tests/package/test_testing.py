@@ -7,6 +7,7 @@ import json
 import re
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -181,13 +182,13 @@ class TestLogOfARunningServer:
             assert not any(s in line for s in (SECRET, "wrong-wrong") for line in server.log_lines)
 
     def test_a_flood_of_wrong_secrets_is_a_few_lines(self) -> None:
-        with ServerThread(SECRET, log_format="json") as server:
-            strangers = [PlainClient(server.address, hello=False) for _ in range(100)]
-            for stranger in strangers:
+        def guess(address: tuple[str, int]) -> int:
+            with PlainClient(address, hello=False) as stranger:
                 stranger.send(c.OP_HELLO, bytes([4]) + bytes(60) + b"x")
-            for stranger in strangers:
-                assert stranger.read_frame()[0] == c.REPLY_ERROR
-                stranger.close()
+                return stranger.read_frame()[0]
+
+        with ServerThread(SECRET, log_format="json") as server, ThreadPoolExecutor(100) as pool:
+            assert set(pool.map(guess, [server.address] * 100)) == {c.REPLY_ERROR}
             with PlainClient(server.address, SECRET) as client:
                 client.ping()
             assert server.counters().handshake_failures == {"auth_failed": 100}
