@@ -116,6 +116,6 @@ def coverage_faults(
 def _is_test(where: str) -> bool:
     path, _, name = where.partition("::")
     source = ROOT_DIR / path
-    # A test is defined as " name(" in all of our languages, or as "TEST(name)" in C and C++.
+    # The first form is that of most languages, the second of C and C++, and the third of lockstep.
     text = source.read_text(encoding="utf-8") if source.is_file() else ""
-    return f" {name}(" in text or f"TEST({name})" in text
+    return any(form in text for form in (f" {name}(", f"TEST({name})", f"trace {name}\n"))
