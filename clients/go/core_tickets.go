@@ -197,7 +197,9 @@ func (tt *ticketTable) scheduleDeadline(t *heldTicket) {
 	if t.extending == nil {
 		dueNs = min(dueNs, t.extendNs)
 	}
-	tt.core.deadlines.set(&t.alarm, t, dueNs)
+	if t.alarm.place == 0 || t.alarm.dueNs != dueNs {
+		tt.core.deadlines.set(&t.alarm, t, dueNs)
+	}
 }
 
 // onDeadline is called when a ticket needs renewing or has expired.

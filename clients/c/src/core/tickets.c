@@ -190,7 +190,8 @@ void tk_ticket_schedule_deadline(struct tk_ticket *ticket)
     int64_t due_ns = ticket->state == TK_HELD ? ticket->expires_ns : TK_NEVER;
     if (ticket->extending == NULL)
         due_ns = tk_earlier(due_ns, ticket->extend_ns);
-    tk_alarm_set(&ticket->core->deadlines, &ticket->alarm, TK_OWNER_TICKET, due_ns);
+    if (ticket->alarm.place == 0 || ticket->alarm.due_ns != due_ns)
+        tk_alarm_set(&ticket->core->deadlines, &ticket->alarm, TK_OWNER_TICKET, due_ns);
 }
 
 /* Called when a ticket needs renewing or has expired. */

@@ -134,7 +134,8 @@ namespace Ticketing.Core
             var dueNs = ticket.State == TicketState.Held ? ticket.ExpiresNs : Deadlines.Never;
             if (ticket.Extending == null)
                 dueNs = Math.Min(dueNs, ticket.ExtendNs);
-            core.Deadlines.Set(ticket, dueNs);
+            if (!ticket.IsSet || ticket.DueNs != dueNs)
+                core.Deadlines.Set(ticket, dueNs);
         }
 
         /// <summary>Called when a ticket needs renewing or has expired.</summary>

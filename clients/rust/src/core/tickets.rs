@@ -264,8 +264,10 @@ impl Core {
         if ticket.extending.is_none() {
             due_ns = due_ns.min(ticket.extend_ns);
         }
-        self.deadlines
-            .set(&mut ticket.alarm, Owner::Ticket(key), due_ns);
+        if due_ns != ticket.alarm.due_ns() {
+            self.deadlines
+                .set(&mut ticket.alarm, Owner::Ticket(key), due_ns);
+        }
     }
 
     /// Called when a ticket needs renewing or has expired.

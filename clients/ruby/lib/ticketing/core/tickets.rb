@@ -288,7 +288,7 @@ module Ticketing
     def schedule_deadline(ticket)
       due_ns = ticket.held? ? ticket.expires_ns : NEVER
       due_ns = [due_ns, ticket.extend_ns].min unless ticket.extending
-      @core.deadlines.set(ticket, due_ns)
+      @core.deadlines.set(ticket, due_ns) if due_ns != ticket.due_ns
     end
 
     def next_extend_ns(ticket, from_ns)

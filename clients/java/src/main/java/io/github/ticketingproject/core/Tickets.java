@@ -174,9 +174,12 @@ final class Tickets {
     }
 
     void scheduleDeadline(HeldTicket ticket) {
-        long dueNs = ticket.isHeld() ? ticket.expiresNs : NEVER;
+        long expiresNs = ticket.isHeld() ? ticket.expiresNs : NEVER;
         long extendNs = ticket.extending == null ? ticket.extendNs : NEVER;
-        core.deadlines.set(ticket, Math.min(dueNs, extendNs));
+        long dueNs = Math.min(expiresNs, extendNs);
+        if (dueNs != ticket.dueNs) {
+            core.deadlines.set(ticket, dueNs);
+        }
     }
 
     /** Called when a ticket needs renewing or has expired. */
