@@ -65,6 +65,7 @@ QUICKSTARTS = "tools/tests/test_quickstarts.py"
 PACKAGE_TESTS = ("deploy/tests/test_package.py", "deploy/tests/test_package_backup.py")
 PACKAGE_SCRIPTS = ("build", "notices", "install", "postinst", "prerm", "postrm", "backup")
 RUNBOOKS = sorted(f"docs/tests/{it.name}" for it in ROOT.glob("docs/tests/test_runbooks_*.py"))
+BALANCERS = "docs/tests/test_runbooks_balancers.py"
 INSTALLS = (
     "deploy/tests/test_form_new_home.py",
     "deploy/tests/test_deployments.py::test_the_build_stage_installs_the_compiled_table",
@@ -125,8 +126,11 @@ def full() -> Iterator[Part]:
         yield alone(harness(f"cluster/{name}-leads", f"{cluster} --leader={leader} {cases}"))
     names = with_ticketingd(pytest_in_turn("name-servers", "integrations/names"))
     yield alone(with_adapters(names))
+    # A waiter keeps its turn only if it is back within 5 s of a failover.
+    yield alone(pytest("load-balancers", BALANCERS))
     # These mostly wait for timeouts, alerts and ticks, so they take more workers than slots.
-    yield pytest("slow/runbooks", f"{IN_GROUPS} {' '.join(RUNBOOKS)}", workers=3 * CORES)
+    runbooks = " ".join(name for name in RUNBOOKS if name != BALANCERS)
+    yield pytest("slow/runbooks", f"{IN_GROUPS} {runbooks}", workers=3 * CORES)
     frameworks = pytest("slow/integrations", f"{IN_GROUPS} integrations/tests", workers=3 * CORES)
     yield building(frameworks, "java")
     yield pytest("programs/slow", f"{PROGRAMS} -m 'slow and not older_releases'", workers=SLOTS)
