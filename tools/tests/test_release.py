@@ -19,6 +19,7 @@ from tools.release.source import (
     REPOSITORY,
     copy_to,
     relative_links,
+    snapshot_to,
     with_absolute_links,
     with_registry_install,
 )
@@ -42,12 +43,12 @@ def test_all_packages_have_one_version() -> None:
 
 
 def test_one_command_changes_the_version_everywhere(tmp_path: Path) -> None:
-    copy_to(tmp_path)
+    snapshot_to(tmp_path)
     old = version.current()
     version.set_version("987.6.5", tmp_path)
     assert version.current(tmp_path) == "987.6.5"
     assert version.differing("987.6.5", tmp_path) == []
-    # Links to the tag, labels of clients in comments, and other people's packages stay.
+    # Labels of clients in comments and other people's packages stay.
     stale = re.compile(rf"(?<![\w./]){re.escape(old)}(?![\d])")
     theirs = re.compile(r'(?ms)^name = "(?!ticketing)[^\n]*\nversion = [^\n]*|"node_modules/.*')
     texts = {
