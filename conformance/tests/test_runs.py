@@ -50,6 +50,8 @@ class Folder:
         # Remove pytest-xdist's environment variables, so that the nested pytest run doesn't mistake
         # itself for an xdist worker.
         environment = {k: v for k, v in environment.items() if not k.startswith("PYTEST_XDIST")}
+        # In the shared folder, it would delete the files of earlier runs, which can take minutes.
+        environment["PYTEST_DEBUG_TEMPROOT"] = str(self.path)
         done = subprocess.run(
             [*command, *options],
             env=environment,

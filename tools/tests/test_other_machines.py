@@ -202,7 +202,9 @@ def small_clone(tmp_path):
 )
 def test_pytest_runs_the_fast_tests_unless_it_gets_a_path(small_clone, folder, paths, expected):
     (long_folder := small_clone / ("x" * 60)).mkdir()
-    words = (sys.executable, "-m", "pytest", "-v", *paths)
+    # Otherwise it would delete the temporary files of earlier runs, which can take minutes.
+    keep_all = f"--override-ini=tmp_path_retention_count={sys.maxsize}"
+    words = (sys.executable, "-m", "pytest", "-v", keep_all, *paths)
     done = run(*words, cwd=small_clone / folder, PYTHONPATH=ROOT, TMPDIR=long_folder)
     assert re.findall(r"::test_(\w+) PASSED", done.stdout) == expected, done.stdout + done.stderr
 
