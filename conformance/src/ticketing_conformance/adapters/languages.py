@@ -39,6 +39,7 @@ RELEASED_DIGESTS = (
     "b0e32f209e6b4f07",
     "c3d5b2e9b0eefdb3",
     "ee48ba199c58bbe8",
+    "33ef77e3f7a87302",
 )
 """The digests of the released specs, oldest first. A client from elsewhere may report any."""
 _REQUIRED = {"language", "runs_on", "probe", "command", "features", "hint"}
