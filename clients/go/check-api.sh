@@ -1,9 +1,10 @@
 #!/bin/sh
 # Fails if the API of a release was changed or removed, or if a program written against it no longer
-# works. The argument is a folder with that release's sources, named after its commit.
+# works. Usage: check-api.sh CLONE COMMIT
+# CLONE has the release's sources, and testdata/released/COMMIT has its program.
 set -eu
 sources=$(cd "$1/clients/go" && pwd)
-commit=$(basename "$1")
+commit=$2
 cd "$(dirname "$0")"
 client=$PWD
 work=$(mktemp -d)

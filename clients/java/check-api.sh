@@ -2,15 +2,15 @@
 # Fails if the Java or Kotlin API of a release was changed or removed, or if a program written for that
 # release no longer compiles or works. The programs are its examples, and those in released/COMMIT.
 #
-# Usage: check-api.sh PYTHON RELEASED [--own]
+# Usage: check-api.sh PYTHON RELEASED COMMIT [--own]
 # RELEASED is a folder with the release's sources, named after its commit. --own runs the programs
 # with the release's own client, to check a new program.
 set -eu
 python=$1
 released=$(cd "$2" && pwd)
-commit=$(basename "$released")
+commit=$3
 cd "$(dirname "$0")"
-old=target/released/$commit
+old=target/released/$(basename "$released")
 new=.
 plugin=org.apache.maven.plugins:maven-dependency-plugin:3.8.1
 build() {
@@ -32,7 +32,7 @@ if [ ! -e "$old/built" ]; then
         -Dartifact=com.github.siom79.japicmp:japicmp:0.23.1:jar:jar-with-dependencies
     touch "$old/built"
 fi
-if [ "${3:-}" = --own ]; then
+if [ "${4:-}" = --own ]; then
     new=$old
 else
     build .

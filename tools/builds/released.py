@@ -19,8 +19,18 @@ COMMITS = (
     "6e442c07",
     "ff24fa34",
     "967af443",
+    "5786e1ec",
 )
 """The released commits, oldest first."""
+REUSING = ("5786e1ec",)
+"""The releases that changed no stored format and added no name or call."""
+RECORDED = tuple(commit for commit in COMMITS if commit not in REUSING)
+"""The releases that have fixtures and programs of their own."""
+
+
+def recorded_as(commit: str) -> str:
+    """Return the release whose fixtures and programs stand for this one."""
+    return [it for it in COMMITS[: COMMITS.index(commit) + 1] if it in RECORDED][-1]
 
 
 def folder_of(commit: str) -> Path:

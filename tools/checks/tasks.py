@@ -11,7 +11,7 @@ from pathlib import Path
 from ticketing_conformance.adapters.languages import expand, load_languages
 
 from tools.builds.environments import ROOT
-from tools.builds.released import COMMITS, folder_of
+from tools.builds.released import COMMITS, folder_of, recorded_as
 from tools.checks.runner import REPORTS, Part
 
 TASKS = ("tests", "slow", "fuzz", "lint", "packages", "api")
@@ -49,9 +49,12 @@ def task_parts(
 
 def _per_release(command: list[str], commits: Sequence[str]) -> list[tuple[str, ...]]:
     """Return the command once for each released commit if it names `{released}`, or else once."""
-    folders = [str(folder_of(commit)) for commit in commits]
-    commands = [tuple(word.replace("{released}", folder) for word in command) for folder in folders]
-    return list(dict.fromkeys(commands))
+
+    def filled(word: str, commit: str) -> str:
+        word = word.replace("{released}", str(folder_of(commit)))
+        return word.replace("{recorded}", recorded_as(commit))
+
+    return list(dict.fromkeys(tuple(filled(word, it) for word in command) for it in commits))
 
 
 @cache

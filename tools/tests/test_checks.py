@@ -169,7 +169,7 @@ def test_fuzzing_and_deliberate_bugs_have_their_own_level(listed):
 def test_full_checks_the_newest_release_and_before_release_the_older_ones(listed):
     def commits(level, name):
         (part,) = (part for part in parts_of(level) if part.name == name)
-        return tuple(commit for commit in COMMITS if commit in str(part.commands))
+        return tuple(it for it in COMMITS if re.search(rf"[/=]{it}", str(part.commands)))
 
     for name in ("api/go", "compatibility/server"):
         assert commits("full", name) == COMMITS[-1:]

@@ -13,7 +13,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tools.builds.released import COMMITS, export
+from tools.builds.released import COMMITS, export, recorded_as
 from tools.release import owner, version
 from tools.release.source import snapshot_to
 
@@ -45,7 +45,7 @@ def main() -> str | None:
             ["go", "mod", "tidy", "-C", it, "-diff"]
             for it in ("clients/go", "clients/go/gocronlock")
         ),
-        ["clients/go/check-api.sh", str(export(COMMITS[-1]))],
+        ["clients/go/check-api.sh", str(export(COMMITS[-1])), recorded_as(COMMITS[-1])],
     ]
     failed = []
     with tempfile.TemporaryDirectory() as clone:

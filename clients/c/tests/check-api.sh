@@ -1,6 +1,6 @@
 #!/bin/sh
-# Fails if the library has lost or changed anything that a release had. Usage: check-api.sh CLONE
-# The name of the folder CLONE is the released commit.
+# Fails if the library has lost or changed anything that a release had. Usage: check-api.sh CLONE COMMIT
+# CLONE has the release's sources, and released/COMMIT.cpp is its program.
 set -eu
 old=$1/clients/c
 new=$(dirname "$0")/..
@@ -45,7 +45,7 @@ run() {
         LD_LIBRARY_PATH=$work/$library timeout 120 "$work/program"
     done
 }
-for source in "$old"/examples/*.c "$new/tests/released/$(basename "$1").cpp"; do
+for source in "$old"/examples/*.c "$new/tests/released/$2.cpp"; do
     echo "$source"
     run "$source" "$old" old new # The binary of that time runs with both libraries.
     run "$source" "$new" new

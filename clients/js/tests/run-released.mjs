@@ -1,16 +1,16 @@
 /**
  * Compiles and runs a release's examples, and its program in `released/`, with today's client.
- * Usage: run-released.mjs CLONE, where the folder is named after its commit.
+ * Usage: run-released.mjs CLONE COMMIT, where the program is named after COMMIT.
  */
 
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, symlinkSync } from "node:fs";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { LONG_MS, Server } from "../build/tests/server.js";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const clone = process.argv[2];
+const [clone, commit] = process.argv.slice(2);
 const server = await Server.start();
 const cwd = join(server.folder, "project");
 const env = { ...process.env, TICKETING_URL: server.url };
@@ -20,7 +20,7 @@ const node = (...args) =>
 try {
   cpSync(join(clone, "clients/js/examples"), cwd, { recursive: true });
   const programs = [...readdirSync(cwd), "program.mjs"];
-  cpSync(join(root, `tests/released/${basename(clone)}.mts`), join(cwd, "program.mts"));
+  cpSync(join(root, `tests/released/${commit}.mts`), join(cwd, "program.mts"));
   mkdirSync(join(cwd, "node_modules"));
   symlinkSync(root, join(cwd, "node_modules/ticketing-client"));
   const options = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022"];

@@ -1,6 +1,6 @@
 """Runs a release's examples and programs against that release, and against today's client.
 
-Usage: python run_released.py RELEASED_CLIENT_FOLDER
+Usage: python run_released.py RELEASED_CLIENT_FOLDER COMMIT, where the program is named after COMMIT
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from ticketing_server.testing import ServerThread
 TESTS = Path(__file__).resolve().parent
 
 
-def main(released: Path) -> None:
+def main(released: Path, commit: str) -> None:
     """Raise an error if a program fails, or writes to standard error."""
-    application = TESTS / "released" / f"application_{released.parents[1].name}.py"
+    application = TESTS / "released" / f"application_{commit}.py"
     programs = [*sorted(released.glob("examples/*.py")), application]
     with ServerThread() as server:
         for client in (released, TESTS.parent):
@@ -37,4 +37,4 @@ def main(released: Path) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).resolve())
+    main(Path(sys.argv[1]).resolve(), sys.argv[2])

@@ -1,9 +1,9 @@
 # frozen_string_literal: true
 
 # Runs a release's examples, and its program in `released/`, with today's client.
-# Usage: ruby run_released.rb CLONE, where the folder is named after its commit
+# Usage: ruby run_released.rb CLONE COMMIT, where the program is named after COMMIT
 
-CLONE = ARGV.shift
+CLONE, COMMIT = ARGV.shift(2)
 require_relative 'helper'
 require 'open3'
 
@@ -22,6 +22,6 @@ class ReleasedTest < Minitest::Test
   end
 
   def test_the_program
-    assert_runs(File.join(__dir__, 'released', "#{File.basename(CLONE)}.rb"))
+    assert_runs(File.join(__dir__, 'released', "#{COMMIT}.rb"))
   end
 end

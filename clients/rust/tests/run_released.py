@@ -1,7 +1,7 @@
 """Builds and runs a release's examples, and its program in `released/`, with today's crate.
 
-Usage: `run_released.py RELEASED_REPOSITORY [CRATE]`. To check the programs themselves, give the
-release's own crate as CRATE.
+Usage: `run_released.py RELEASED_REPOSITORY COMMIT [CRATE]`. The program is named after COMMIT.
+To check the programs themselves, give the release's own crate as CRATE.
 """
 
 from __future__ import annotations
@@ -37,11 +37,11 @@ def toml_string(path: Path) -> str:
 def main() -> int:
     """Run each program against a server, and return 1 if one fails."""
     released = Path(sys.argv[1]).resolve()
-    crate = Path(sys.argv[2]).resolve() if sys.argv[2:] else CRATE
+    crate = Path(sys.argv[3]).resolve() if sys.argv[3:] else CRATE
     sources = sorted(released.glob("clients/rust/examples/*.rs"))
     if not sources:
         raise SystemExit(f"{released} has no Rust examples")
-    sources.append(CRATE / "tests" / "released" / f"{released.name}.rs")
+    sources.append(CRATE / "tests" / "released" / f"{sys.argv[2]}.rs")
     programs = {f"released-{source.stem}": source for source in sources}
     manifest = MANIFEST.format(crate=toml_string(crate))
     for name, source in programs.items():

@@ -19,11 +19,11 @@ from ticketing_spec.formats.codec import Values
 
 from tests.formats import format_values as values
 from tests.formats.format_values import FORMATS
-from tools.builds.released import COMMITS
+from tools.builds.released import RECORDED
 from tools.release.fixtures import BY_TICKETINGD
 
 FIXTURES = Path(__file__).parents[1] / "released" / "fixtures"
-WITH_SUCCESSION = (*COMMITS[2:], *BY_TICKETINGD)
+WITH_SUCCESSION = (*RECORDED[2:], *BY_TICKETINGD)
 TABLE_VERSIONS = {"cab426a": 1, "e7edcf54": 2} | dict.fromkeys(WITH_SUCCESSION, 2)
 CLUSTER = ("./0", "./1", "./2")
 DIRECTORIES = [

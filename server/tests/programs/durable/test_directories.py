@@ -26,7 +26,7 @@ from tests.programs.flood import release
 from tests.programs.marks import starts_both
 from tests.programs.released import released_data
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
-from tools.builds.released import COMMITS
+from tools.builds.released import RECORDED
 from tools.release.fixtures import FIXTURES, SETTINGS, access_settings, secret_of
 
 pytestmark = pytest.mark.slow
@@ -101,7 +101,7 @@ DAMAGE: dict[str, Callable[[Path], object]] = {
 def test_a_damaged_or_stopped_directory(
     damage: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    released_data.unpack(COMMITS[-1], "durable", tmp_path, 1)
+    released_data.unpack(RECORDED[-1], "durable", tmp_path, 1)
     DAMAGE[damage](tmp_path)
     before = contents(tmp_path)
     assert both_refuse(program, tmp_path, tmp_path, capsys)[0] == 4
@@ -129,7 +129,7 @@ def test_the_offline_commands_leave_a_newer_directory_untouched(
     for words in (
         ["recover", "--yes"],
         ["grow", "--slots=3", "--slot=0"],
-        ["restore", f"--snapshot={FIXTURES / COMMITS[-1] / 'backup'}"],
+        ["restore", f"--snapshot={FIXTURES / RECORDED[-1] / 'backup'}"],
     ):
         assert tool.run([*words, f"--data-dir={tmp_path}"]) == 4
         assert contents(tmp_path) == before
@@ -174,7 +174,7 @@ def test_a_nested_or_mistyped_path(
     new: str, program: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "data" / "empty").mkdir(parents=True)
-    released_data.unpack(COMMITS[-1], "durable", tmp_path / "data", 1)
+    released_data.unpack(RECORDED[-1], "durable", tmp_path / "data", 1)
     (tmp_path / "link").symlink_to(tmp_path / "data" / "empty")
     (tmp_path / "file").touch()
     before = contents(tmp_path)
@@ -194,7 +194,7 @@ def test_a_link_that_leads_nowhere(program: list[str], tmp_path: Path) -> None:
 def test_the_directory_of_a_cluster_node(
     name: str, nodes: int, program: list[str], tmp_path: Path
 ) -> None:
-    released_data.unpack(COMMITS[-1], name, tmp_path, nodes)
+    released_data.unpack(RECORDED[-1], name, tmp_path, nodes)
     code, text = refusal(PYTHON, tmp_path / "0")
     assert code == 4
     for words in ([], ["--check"]):
@@ -209,7 +209,7 @@ def test_missing_permissions(name: str, program: list[str], tmp_path: Path) -> N
     if plain and subprocess.run([*plain, "true"]).returncode:
         pytest.skip("root may write any file, and user namespaces are unavailable")
     if name != ".":
-        released_data.unpack(COMMITS[-1], "durable", tmp_path, 1)
+        released_data.unpack(RECORDED[-1], "durable", tmp_path, 1)
         (tmp_path / "lock").touch()
     (tmp_path / name).chmod(0o500 if name == "." else 0)
     expected = refusal([*plain, *PYTHON], tmp_path)
@@ -352,7 +352,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
 @starts_both
 def test_a_restore_pauses_grants(tool: Tool, program: list[str], tmp_path: Path) -> None:
     path, written, results = tmp_path / "data", tmp_path / "written", []
-    words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
+    words = ["--snapshot", str(FIXTURES / RECORDED[-1] / "backup"), "--slots", "1"]
     assert tool.run(["restore", "--data-dir", str(written), "--restart-grace", "1h", *words]) == 0
     for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
@@ -371,7 +371,7 @@ def test_a_restore_pauses_grants(tool: Tool, program: list[str], tmp_path: Path)
 def test_recover_ends_the_pause_of_a_restore(
     program: list[str], tool: Tool, tmp_path: Path
 ) -> None:
-    words = ["--snapshot", str(FIXTURES / COMMITS[-1] / "backup"), "--slots", "1"]
+    words = ["--snapshot", str(FIXTURES / RECORDED[-1] / "backup"), "--slots", "1"]
     assert tool.run(["restore", "--data-dir", str(tmp_path), *words]) == 0
     with durable(program, tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_TIMED_OUT

@@ -24,7 +24,7 @@ from tests.programs.durable_servers import FILLER, durable, holder_tokens, inspe
 from tests.programs.flood import acquire, flooder, release
 from tests.programs.marks import starts_both
 from tests.programs.servers import PYTHON, Server
-from tools.builds.released import COMMITS
+from tools.builds.released import RECORDED
 from tools.release.fixtures import FIXTURES
 
 pytestmark = [pytest.mark.slow, starts_both]
@@ -90,7 +90,7 @@ class Ledger:
 
 def with_high_tokens(path: Path) -> None:
     """Create a directory whose tokens are ahead of the clock, which would hide a lost counter."""
-    backup = FIXTURES / COMMITS[-1] / "backup"
+    backup = FIXTURES / RECORDED[-1] / "backup"
     words = [f"--snapshot={backup}", "--slots=1", "--restart-grace=0", f"--tokens-above={1 << 62}"]
     assert PYTHON_TOOL.run(["restore", f"--data-dir={path}", *words]) == 0
 

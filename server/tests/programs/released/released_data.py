@@ -13,7 +13,7 @@ import ticketing.sync
 from ticketing_server.testing import START_TIMEOUT_S
 
 from tests.programs.servers import Server
-from tools.builds.released import COMMITS
+from tools.builds.released import RECORDED
 from tools.release.fixtures import (
     BY_TICKETINGD,
     FIXTURES,
@@ -23,7 +23,7 @@ from tools.release.fixtures import (
     secret_of,
 )
 
-WRITERS = (*COMMITS, *BY_TICKETINGD)
+WRITERS = (*RECORDED, *BY_TICKETINGD)
 """The folders of fixtures. The tests treat each like a commit."""
 EXPECTED = {
     commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS

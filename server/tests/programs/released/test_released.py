@@ -17,7 +17,7 @@ from tests.programs.admin_tool import PYTHON_TOOL, Tool
 from tests.programs.marks import only_python, sampled_in_python
 from tests.programs.released.released_data import EXPECTED, WRITERS, expect, unpack
 from tests.programs.servers import CONSOLE, PYTHON, Cluster, Server, expect_equal_replicas
-from tools.builds.released import COMMITS
+from tools.builds.released import RECORDED
 from tools.release import names as released_names
 from tools.release.fixtures import (
     FIXTURES,
@@ -256,7 +256,7 @@ def test_everything_is_still_there_after_the_rise_and_a_restart(
 
 
 @only_python("It imports the Python server's names.")
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", RECORDED)
 def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
     found = released_names.collect()
     released = EXPECTED[commit]["names"]

@@ -28,7 +28,7 @@ from tests.programs.secret_files import SECRET
 from tests.programs.servers import Server, run
 from tests.programs.tls.certificate_files import TlsFiles, check
 from tools.builds.environments import ROOT
-from tools.builds.released import COMMITS
+from tools.builds.released import RECORDED
 
 pytestmark = pytest.mark.slow
 
@@ -109,7 +109,7 @@ def folder() -> Iterator[Path]:
 def data(folder: Path) -> Path:
     """A data directory in which everything belongs to the user nobody."""
     (path := folder / "data").mkdir()
-    released_data.unpack(COMMITS[-1], "durable", path, 1)
+    released_data.unpack(RECORDED[-1], "durable", path, 1)
     for found in (path, *path.iterdir()):
         shutil.chown(found, "nobody")
     return path
