@@ -59,7 +59,7 @@ def of_source() -> Iterator[int]:
 
     A change to that code produces new seeds. A change to the Rust code alone doesn't.
     """
-    digest = blake2b()
+    digest = blake2b(usedforsecurity=False)
     folder = Path(ticketing_server.__file__).parent
     for path in sorted(folder.rglob("*.py")):
         digest.update(path.read_bytes())

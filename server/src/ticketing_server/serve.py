@@ -18,6 +18,7 @@ from ticketing_server.admin.service.actions import Actions
 from ticketing_server.admin.service.console import ACTIONS_OFF, ConsoleActions
 from ticketing_server.admin.service.host import Host
 from ticketing_server.admin.service.node_access import DriverNodeAccess
+from ticketing_server.cluster.replica import checksum_problem
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.driver.clients.sockets import BindError as BindError
 from ticketing_server.driver.clients.sockets import bind
@@ -34,6 +35,7 @@ from ticketing_server.protocol.formats_gen import IDENTITY_FILE
 from ticketing_server.reloader import Reloader
 from ticketing_server.reloading import watch
 from ticketing_server.settings.addresses import Address
+from ticketing_server.settings.load import SettingsError
 from ticketing_server.settings.permissions import directory_obstacle, directory_problem, inode_hint
 from ticketing_server.settings.table import Settings
 from ticketing_server.settings.tls import TlsReloader
@@ -243,6 +245,8 @@ class Service:
         path = self.settings.data_dir
         if path is None:
             return None
+        if problem := checksum_problem():
+            raise SettingsError(f"--data-dir {problem}")
         if self._only_check and (obstacle := directory_obstacle(path)):
             if os.path.exists(path / IDENTITY_FILE):
                 raise UnusableDirectory(f"data directory {path} can't be used: {obstacle}")

@@ -212,7 +212,8 @@ def test_the_image_and_checksum_after_the_vectors_entries(table_type: type[Table
     found = codec.decode(FORMATS, "replica", replica.dump())
     assert [number for number, _ in replies] == [6, 7]
     summed = b"".join(as_id(number) + len(it).to_bytes(4, "big") + it for number, it in replies)
-    assert found["checksum"] == blake2b(bytes(16) + as_id(2) + summed, digest_size=16).digest()
+    checksum = blake2b(bytes(16) + as_id(2) + summed, digest_size=16, usedforsecurity=False)
+    assert found["checksum"] == checksum.digest()
     table, grace_end = found["image"]["table"], 7 + settings["failover_grace_ms"] * 1_000_000
     assert (table["flags"], table["term"], table["failover_grace_end"]) == (1, 4, grace_end)
     assert table["last_token"] == settings["token_floor"] + 1

@@ -6,8 +6,8 @@ same entries serialise to the same bytes and have the same checksum.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator, Sequence
-from hashlib import blake2b
 
 from ticketing_server.cluster import entries
 from ticketing_server.protocol import formats_gen as formats
@@ -21,6 +21,23 @@ STAMP_END = 1 << 63
 """Cluster time must stay below this value, so that deadlines can be serialised."""
 _FIRST_TOKEN = 1
 _HEAD = formats.REPLICA_HEAD
+
+
+def _checksum(data: bytes) -> bytes:
+    # Memory mode imports this module too, and must work in a Python without `hashlib.blake2b`.
+    return hashlib.blake2b(data, digest_size=CHECKSUM_BYTES, usedforsecurity=False).digest()
+
+
+def checksum_problem() -> str:
+    """Return why this Python can't apply a log, as the words that follow a subject, or nothing."""
+    try:
+        _checksum(b"")
+    except (AttributeError, TypeError, ValueError) as error:
+        return (
+            "needs the hash function BLAKE2b, which this Python lacks or blocks, as in FIPS mode"
+            f" ({error}). Use another Python, or ticketingd"
+        )
+    return ""
 
 
 def table_version_of(image: bytes) -> int:
@@ -55,7 +72,7 @@ class Replica:
         if entry.kind == BATCH:
             effects = self.table.apply_batch(entry.payload, entry.term, entry.stamp, runs, replies)
             summed = b"".join((self.checksum, entry.index.to_bytes(8, "big"), effects))
-            self.checksum = blake2b(summed, digest_size=CHECKSUM_BYTES).digest()
+            self.checksum = _checksum(summed)
         elif entry.kind == NOOP:
             noop = entries.decode_noop(entry.payload, entry.term)
             if noop.table_version > entries.TABLE_VERSION:

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from ticketing_server.admin.cli import interrupts
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE, AdminError
 from ticketing_server.cluster import founding, snapshot_file
-from ticketing_server.cluster.replica import Replica
+from ticketing_server.cluster.replica import Replica, checksum_problem
 from ticketing_server.driver.disk.opening import lock_directory, open_store
 from ticketing_server.driver.disk.overlay_directory import OverlayDirectory
 from ticketing_server.protocol.formats_gen import SETTING_ASIDE_FILE
@@ -94,6 +94,7 @@ def recover(options: Namespace) -> str:
     For a single server, change its pause, or make an older copy of its directory safe to start.
     """
     path: Path = options.data_dir
+    _must_have_checksums()
     _must_exist(path)
     with _opened(path) if options.yes else _opened_untouched(path) as opened:
         meta, replica = _replay(opened, path)
@@ -134,6 +135,7 @@ def grow(options: Namespace) -> str:
             f" --slot {options.slot})",
             USAGE,
         )
+    _must_have_checksums()
     _must_exist(path)
     with _opened(path) as opened:
         meta, replica = _replay(opened, path)
@@ -170,6 +172,11 @@ def _dry_run(meta: Snapshot, replica: Replica, slot: int) -> str:
         " the old and the new cluster could grant the same locks. Then add --yes. To practise,"
         f" {_DRILL}"
     )
+
+
+def _must_have_checksums() -> None:
+    if problem := checksum_problem():
+        raise AdminError(f"this command {problem}", USAGE)
 
 
 def _must_exist(path: Path) -> None:
