@@ -12,6 +12,7 @@
 #   kubectl apply --filename deploy/kubernetes.yaml
 #
 # For ticketing-server, build deploy/Dockerfile instead. docs/platforms.md says what has been tested.
+# On OpenShift, delete the three lines that end in 10001.
 #
 # cert-manager can also create the secret ticketing-tls; ask it for an ECDSA key, as in docs/operate/tls.md.
 # Clients need certs/ca.pem, the secret "clients", and a URL that lists every node:

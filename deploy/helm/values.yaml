@@ -84,6 +84,10 @@ tolerations: []
 affinity: {}
 priorityClassName: ""
 
+# Set this on OpenShift, which refuses pods that choose their own user or group. The platform must then set fsGroup, or the nodes can't
+# read their secrets.
+platformChoosesUser: false
+
 # More labels for the pods. They don't enter any selector, and can't change the labels that the chart selects by.
 podLabels: {}
 # More annotations for the pods. They replace the chart's own of the same name.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import re
 import socket
 from collections.abc import Collection
 from pathlib import Path
@@ -12,6 +13,7 @@ from containers import START_TIMEOUT_S, expect_lock, loopback_addresses, running
 from manifests import (
     CHART,
     EXISTING,
+    MANIFEST,
     Document,
     api_server,
     helm,
@@ -130,7 +132,7 @@ def test_values_from_before_a_setting_existed_get_its_default() -> None:
     """`helm upgrade --reuse-values` ignores the new chart's defaults."""
     newer = (
         *("external", "minReadySeconds", "upgradeWithDowntime", "topologySpreadConstraints"),
-        *("affinity", "priorityClassName", "podLabels", "podAnnotations"),
+        *("affinity", "priorityClassName", "podLabels", "podAnnotations", "platformChoosesUser"),
     )
     documents = rendered(*(f"{name}=null" for name in newer))
     assert documents == rendered()
@@ -186,6 +188,26 @@ def test_labels_and_annotations_change_only_the_pods() -> None:
     metadata["labels"]["team"] = "a"
     metadata["annotations"] |= {"note": "a: #b", "prometheus.io/scrape": "no"}
     assert documents == expected
+
+
+def test_the_platform_may_choose_the_user_and_the_groups() -> None:
+    expected = rendered()
+    context = spec_of(expected)["template"]["spec"]["securityContext"]
+    assert [context.pop(name) for name in ("runAsUser", "runAsGroup", "fsGroup")] == [10001] * 3
+    assert rendered("platformChoosesUser=true") == expected
+    assert "10001" not in str(expected)
+
+
+@pytest.mark.parametrize("name", ["kubernetes.yaml", "kubernetes-admin.yaml"])
+def test_the_manifests_say_how_to_let_the_platform_choose(name: str) -> None:
+    text = MANIFEST.with_name(name).read_text()
+    assert "On OpenShift, delete the three lines that end in 10001." in text
+    edited, deleted = re.subn(r"(?m)^.*10001\n", "", text)
+    assert deleted == 3
+    documents = parse(edited)
+    pods = of_kind("Pod", documents) or [spec_of(documents)["template"]]
+    node = spec_of(rendered("platformChoosesUser=true"))["template"]["spec"]
+    assert [pod["spec"]["securityContext"] for pod in pods] == [node["securityContext"]]
 
 
 @pytest.mark.parametrize(
