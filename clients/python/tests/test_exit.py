@@ -15,6 +15,7 @@ from programs import run_program
 from scripted import welcome
 from server_side import decode_request, encode_reply
 from ticketing import _sync_ticket
+from ticketing._driver.runner import Runner
 from ticketing_server.testing import ServerThread
 from waiting import LONG
 
@@ -260,6 +261,9 @@ class ExitWaits:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.reply_s: dict[ticketing.sync.Client, float] = {}
         """How long each client's server takes to answer."""
+        self.write_s = 0.0
+        """How long a client's thread takes to write a release."""
+        self.writes: list[float] = []
         self._waits: list[float] = []
         release = _sync_ticket.Ticket._release
 
@@ -267,15 +271,23 @@ class ExitWaits:
             self._waits.append(min(seconds, self.reply_s[ticket._client]))
             release(ticket, None)
 
+        def write(_runner: Runner, seconds: float) -> None:
+            self.writes.append(min(seconds, self.write_s))
+
         monkeypatch.setattr(_sync_ticket.Ticket, "_release", wait)
-        monkeypatch.setattr(_sync_ticket, "monotonic", lambda: sum(self._waits), raising=False)
+        monkeypatch.setattr(Runner, "wait_until_written", write, raising=False)
+        monkeypatch.setattr(_sync_ticket, "monotonic", lambda: sum(self._waits + self.writes))
 
     def of_exit(self, *clients: ticketing.sync.Client) -> list[float]:
         """Exit from one block of each client, innermost first, and return each block's wait."""
+        return self.of_exit_from([client.acquire(str(at)) for at, client in enumerate(clients)])
+
+    def of_exit_from(self, tickets: list[ticketing.sync.Ticket]) -> list[float]:
+        """Exit from the tickets' blocks, innermost first, and return each block's wait."""
         self._waits.clear()
         with suppress(SystemExit), ExitStack() as stack:
-            for number, client in enumerate(reversed(clients)):
-                stack.enter_context(client.acquire(str(number)))
+            for ticket in reversed(tickets):
+                stack.enter_context(ticket)
             raise SystemExit
         return self._waits
 
@@ -285,13 +297,80 @@ def test_an_exit_waits_only_once_for_a_silent_server(server, monkeypatch) -> Non
     waits = ExitWaits(monkeypatch)
     with ticketing.sync.connect(server.url) as silent, ticketing.sync.connect(server.url) as other:
         waits.reply_s = {silent: LONG, other: 0.125}
-        assert waits.of_exit(*[silent] * 10, other) == [0.25, *[0] * 9, 0.125]
-        assert waits.of_exit(silent) == [0.25]
+        assert waits.of_exit(*[silent] * 100, other) == [0.5, *[0] * 99, 0.125]
+        assert waits.of_exit(silent) == [0.5]
 
 
-def test_an_exit_waits_a_second_in_all_for_a_slow_server(server, monkeypatch) -> None:
+def test_an_exit_waits_a_second_in_all_for_silent_servers(server, monkeypatch) -> None:
+    """REQ-SHUT-EXIT"""
+    waits = ExitWaits(monkeypatch)
+    with ExitStack() as stack:
+        clients = [stack.enter_context(ticketing.sync.connect(server.url)) for _ in range(4)]
+        waits.reply_s = dict.fromkeys(clients, LONG)
+        assert waits.of_exit(*clients) == [0.5, 0.5, 0, 0]
+
+
+@pytest.mark.parametrize(("keys", "reply_s"), [(100, 0.0625), (3, 0.375)])
+def test_an_exit_waits_for_each_answer_of_a_slow_server(server, monkeypatch, keys, reply_s) -> None:
     """REQ-SHUT-EXIT"""
     waits = ExitWaits(monkeypatch)
     with ticketing.sync.connect(server.url) as client:
+        waits.reply_s = {client: reply_s}
+        assert waits.of_exit(*[client] * keys) == [reply_s] * keys
+
+
+def test_an_exit_waits_half_a_second_in_all_for_its_writes(server, monkeypatch) -> None:
+    """REQ-SHUT-EXIT: the client's thread may be stuck, or short of turns."""
+    waits = ExitWaits(monkeypatch)
+    waits.write_s = 0.25
+    with ticketing.sync.connect(server.url) as client:
+        waits.reply_s = {client: LONG}
+        waits.of_exit(*[client] * 4)
+        assert waits.writes == [0.25, 0.25, 0, 0]
+
+
+def test_a_release_that_times_out_early_counts_as_unanswered(server, monkeypatch) -> None:
+    """REQ-SHUT-EXIT: otherwise, each block would wait for the whole `reply_timeout`."""
+    waits = ExitWaits(monkeypatch)
+    with ticketing.sync.connect(server.url, reply_timeout=0.001) as client:
+        tickets = [client.acquire(str(number), lease=3600) for number in range(3)]
+        server.stop()
         waits.reply_s = {client: 0.125}
-        assert waits.of_exit(*[client] * 10) == [*[0.125] * 8, 0, 0]
+        assert waits.of_exit_from(tickets) == [0.125, 0, 0]
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+def test_a_forked_worker_writes_the_releases_that_it_does_not_wait_for() -> None:
+    """REQ-SHUT-EXIT: the server answers no release."""
+    program = """
+        import contextlib, multiprocessing
+        ticketing._sync_ticket._EXIT_WAITS_S = 0
+        ticketing._sync_ticket._EXIT_WRITES_S = LONG  # the machine may be busy
+        def work():
+            sys.setswitchinterval(LONG)  # the client's thread runs only while this one waits
+            with contextlib.ExitStack() as stack:
+                for number in range(100):
+                    stack.enter_context(client.acquire(str(number)))
+                sys.exit()
+        client = connect(lazy=True, lease=3600)
+        worker = multiprocessing.get_context("fork").Process(target=work)
+        worker.start()
+        worker.join()
+    """
+    released: queue.SimpleQueue[int] = queue.SimpleQueue()
+
+    def script(connection: socket.socket) -> None:
+        welcome(connection)
+        for _ in range(200):
+            name, fields = decode_request(read_frame(connection))
+            while name == "ping":
+                name, fields = decode_request(read_frame(connection))
+            if name == "acquire":
+                grant = {"token": fields["request_id"], "waited_ms": 0}
+                connection.sendall(encode_reply("granted", fields | grant))
+            else:
+                released.put(fields["token"])
+
+    with ScriptedServer(script) as scripted:
+        run_program(program, scripted.url, prelude=PRELUDE)
+        assert {released.get(timeout=LONG) for _ in range(100)} == set(range(1, 101))

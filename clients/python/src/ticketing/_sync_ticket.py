@@ -17,10 +17,13 @@ from ticketing._host.threads import Owner, current_owner
 from ticketing._ticket_facts import TicketFacts
 from ticketing.errors import ClosedError, LostReason, TicketingError
 
-_EXIT_WAIT_S = 0.25
-"""How long `sys.exit` waits for a release. A forked worker has no exit handler to deliver it."""
+_EXIT_WAIT_S = 0.5
+"""How long `sys.exit` waits for the answer to a release. A forked worker has no exit handler to
+deliver the release, and the kernel may drop what it hasn't sent when the process ends."""
 _EXIT_WAITS_S = 1.0
-"""How long it waits for all releases together."""
+"""How long it waits in vain, for all releases together."""
+_EXIT_WRITES_S = 0.5
+"""How long it waits for the client's thread to write the unanswered releases, all together."""
 
 
 class _ExitWaits:
@@ -28,8 +31,9 @@ class _ExitWaits:
 
     def __init__(self) -> None:
         self.left_s = _EXIT_WAITS_S
+        self.writes_left_s = _EXIT_WRITES_S
         self.unanswered: set[int] = set()
-        """The ids of the drivers that have let a wait run out, and get no other."""
+        """The ids of the drivers that have had no answer to a release, and get no other wait."""
 
 
 class _Scope:
@@ -118,14 +122,20 @@ class Ticket(TicketFacts):
                 self._release(0)
 
     def _release_within(self, waits: _ExitWaits) -> None:
+        self._check_process()
         driver_id, began_s = id(self._driver), monotonic()
-        try:
-            self._release(0 if driver_id in waits.unanswered else min(_EXIT_WAIT_S, waits.left_s))
-        finally:
-            waited_s = monotonic() - began_s
-            waits.left_s = max(0, waits.left_s - waited_s)
-            if waited_s >= _EXIT_WAIT_S:
-                waits.unanswered.add(driver_id)
+        wait_s = 0 if driver_id in waits.unanswered else min(_EXIT_WAIT_S, waits.left_s)
+        with contextlib.suppress(TicketingError):
+            self._release(wait_s)
+        ended_s = monotonic()
+        # A short `reply_timeout` ends the wait early. Only an answer clears the request's ticket.
+        request = self._held.release_request
+        if ended_s - began_s < wait_s and (request is None or request.ticket is None):
+            return
+        waits.left_s = max(0, waits.left_s - min(wait_s, ended_s - began_s))
+        waits.unanswered.add(driver_id)
+        self._runner.wait_until_written(waits.writes_left_s)
+        waits.writes_left_s = max(0, waits.writes_left_s - (monotonic() - ended_s))
 
     def _release(self, seconds: float | None) -> None:
         self._check_process()

@@ -287,6 +287,14 @@ class Runner:
             driver.post(submission)
             raise
 
+    def wait_until_written(self, seconds: float) -> None:
+        """Wait up to `seconds` until the thread has written what it can of the earlier calls."""
+
+        def start(driver: ThreadDriver, submission: Submission) -> None:
+            driver.on_written.append(lambda: submission.set_result(None))
+
+        self.call(start, must_run=True, seconds=seconds)
+
     def join(self) -> None:
         """Wait for the threads to end. The core must be closed first."""
         if thread_id() == self._thread_id or sys.is_finalizing():

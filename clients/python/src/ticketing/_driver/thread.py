@@ -48,6 +48,8 @@ class ThreadDriver(Driver):
         self.hook_threads = (self.logs,) if on_event is None else (self._events, self.logs)
         self.on_delivered: list[Callable[[], None]] = []
         """Functions to call as soon as no release or cancel request is unanswered."""
+        self.on_written: list[Callable[[], None]] = []
+        """Functions to call once the output has been offered to the connection, if there is one."""
         super().__init__(settings, tls)
 
     def run(self) -> None:
@@ -77,7 +79,7 @@ class ThreadDriver(Driver):
             self._close_connection(serial)
         self._waker = None
         self.wakers.clear()
-        for notify in self.on_delivered:
+        for notify in self.on_delivered + self.on_written:
             notify()
         for thread in self.hook_threads:
             thread.close()
@@ -106,6 +108,8 @@ class ThreadDriver(Driver):
                 self._wrote_ns = now
                 if output := core.take_output(now):  # there is none if the connection has ended
                     self._send(connection, output)
+        while self.on_written:
+            self.on_written.pop()()
         if self.on_delivered and not core.has_pending_cleanup:
             while self.on_delivered:
                 self.on_delivered.pop()()
