@@ -1,5 +1,7 @@
 package io.github.ticketingproject.core;
 
+import static io.github.ticketingproject.wire.ConstantsGen.OP_RELEASE;
+
 import java.io.ByteArrayOutputStream;
 import java.util.ArrayList;
 import java.util.List;
@@ -51,15 +53,26 @@ final class Outbox {
                     continue; // Abandoned before it was sent on this connection.
                 }
                 hasRequests = true;
-                request.sendCount++;
+                if (countsAsSent(request, nowNs)) {
+                    request.sendCount++;
+                }
                 request.sentSerial = core.link.serial();
             }
             output.writeBytes(item.frame);
         }
         waiting.clear();
-        if (hasRequests) {
-            core.link.onWrite(nowNs);
+        if (output.size() > 0) {
+            core.link.onWrite(hasRequests, nowNs);
         }
         return output.toByteArray();
+    }
+
+    /**
+     * After a stall, the driver may write before it has read the end of the connection. If a
+     * release's first copy counted then, "not held" for the next copy would pass for success
+     * (REQ-RESEND-RELEASED), and hide the loss of the ticket.
+     */
+    private boolean countsAsSent(Request request, long nowNs) {
+        return request.op != OP_RELEASE || request.sendCount > 0 || !core.link.hasLapsed(nowNs);
     }
 }

@@ -41,7 +41,7 @@ public final class Request extends Alarm {
 
     /**
      * How many times the request has been written to a socket, and which connection it was last
-     * sent on.
+     * sent on. The count leaves out a release's first copy if no server can have read it.
      */
     int sendCount;
 

@@ -3,7 +3,10 @@ package io.github.ticketingproject.core;
 import static io.github.ticketingproject.core.Alarm.NEVER;
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
-/** Decides what to do about one connection, from its welcome onwards, if nothing arrives on it. */
+/**
+ * Watches one connection from its welcome onwards. Decides what to do if nothing arrives on it, and
+ * knows when the client's own silence has made the server close it.
+ */
 final class Silence {
     /** What the link must do now. */
     enum SilenceAction {
@@ -19,6 +22,14 @@ final class Silence {
     private long receivedNs;
     private long sentNs;
     private boolean isScouting;
+
+    /**
+     * The time of the last write. Unlike {@link #sentNs}, it ignores a ping that is only queued.
+     */
+    private long writtenNs;
+
+    /** After a lapse, bytes that are read before this time may be older than the server's close. */
+    private long doubtedUntilNs = Long.MIN_VALUE;
 
     /** When the unanswered keep-alive ping was queued, if there is one. */
     private long pingedNs = NEVER;
@@ -42,6 +53,7 @@ final class Silence {
         isLeader = welcome.role() == ROLE_LEADER;
         receivedNs = nowNs;
         sentNs = nowNs;
+        writtenNs = nowNs;
     }
 
     long lengthNs(long nowNs) {
@@ -63,8 +75,27 @@ final class Silence {
         return wasExpected;
     }
 
+    /**
+     * Returns whether the client has been silent for so long that the server has closed the
+     * connection (REQ-SILENCE-CLOSE), and no later bytes have proved the opposite.
+     */
+    boolean hasLapsed(long nowNs) {
+        return isWriteOverdue(nowNs) || receivedNs < doubtedUntilNs;
+    }
+
+    private boolean isWriteOverdue(long nowNs) {
+        return nowNs - writtenNs >= SILENCE_KEEPALIVES * keepaliveNs;
+    }
+
     /** Records a write. Returns whether the next deadline may have become earlier. */
-    boolean onWrite(long nowNs) {
+    boolean onWrite(boolean hasRequests, long nowNs) {
+        if (isWriteOverdue(nowNs)) {
+            doubtedUntilNs = nowNs + keepaliveNs;
+        }
+        writtenNs = nowNs;
+        if (!hasRequests) {
+            return false;
+        }
         sentNs = nowNs;
         boolean isFirst = isLeader && askedNs == NEVER;
         if (isFirst || askedNs <= receivedNs) {
