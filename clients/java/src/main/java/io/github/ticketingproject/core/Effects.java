@@ -10,8 +10,11 @@ import java.util.function.Consumer;
  * inside the core, so they must not call back into the core or run user code.
  */
 public interface Effects {
-    /** Looks up a host name's addresses. The driver reports the outcome once, however late. */
-    void lookUp(String host);
+    /**
+     * Looks up a host name's addresses. The driver reports the outcome once, however late. A
+     * look-up is in the background if no attempt waits for it when it starts.
+     */
+    void lookUp(String host, boolean isBackground);
 
     /**
      * Opens a connection to an endpoint at an IP address, which is null for a Unix socket. The

@@ -55,14 +55,18 @@ final class Names extends Alarm {
 
     /** Starts a look-up unless one is running, and returns until when to wait for it. */
     long lookUp(String host, long nowNs) {
+        start(host, false, nowNs);
+        long sinceNs = isTrusted ? name(host).beganNs : nowNs;
+        return Math.max(nowNs, sinceNs + limitMs() * NS_PER_MS);
+    }
+
+    private void start(String host, boolean isBackground, long nowNs) {
         Name name = name(host);
         if (name.beganNs == NEVER) {
             name.beganNs = nowNs;
             name.isFresh = false;
-            core.effects.lookUp(host);
+            core.effects.lookUp(host, isBackground);
         }
-        long sinceNs = isTrusted ? name.beganNs : nowNs;
-        return Math.max(nowNs, sinceNs + limitMs() * NS_PER_MS);
     }
 
     /** Returns whether the client expects the end of a look-up of this name. */
@@ -177,7 +181,7 @@ final class Names extends Alarm {
     void refresh(long nowNs) {
         for (String host : listed) {
             if (refreshesAll || answer(host).isEmpty()) {
-                lookUp(host, nowNs);
+                start(host, !core.link.awaits(host), nowNs);
             }
         }
         scheduleRefresh(true, nowNs);

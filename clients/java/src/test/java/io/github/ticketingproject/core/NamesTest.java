@@ -14,7 +14,7 @@ import java.util.List;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
-/** Tests what the lockstep suite can't reach: a changed secret file, and a recovery. */
+/** Tests what the lockstep suite can't see: a changed secret file, a recovery, and refreshes. */
 class NamesTest {
     private static final Failure SHORTAGE = Failure.ofShortage(new OutOfMemoryError());
 
@@ -69,6 +69,18 @@ class NamesTest {
     void aRecoveryKeepsTheRefresh() {
         rig.core.recover(SHORTAGE, rig.nowNs);
         rig.run(CLIENT_REFRESH_FIRST_MS + CLIENT_REFRESH_MS);
+        assertEquals(1, Collections.frequency(rig.effects, "refresh nodes"));
+        assertEquals(0, lookUps());
+    }
+
+    /** REQ-NAMES-REFRESH */
+    @Test
+    void aLookUpThatAnAttemptWaitsForIsNotInTheBackground() {
+        rig.pass(CLIENT_REFRESH_FIRST_MS);
+        rig.pass(20_000); // After a late timer, the connection is dead at the next deadline.
+        rig.effects.clear();
+        rig.pass(CLIENT_REFRESH_MS);
+        assertEquals(0, Collections.frequency(rig.effects, "refresh nodes"));
         assertEquals(1, lookUps());
     }
 }

@@ -36,7 +36,7 @@ final class ReplayedEffects implements Effects {
     }
 
     @Override
-    public void lookUp(String host) {
+    public void lookUp(String host, boolean isBackground) {
         add("look_up", host);
     }
 

@@ -243,8 +243,8 @@ final class Rig implements Effects {
     }
 
     @Override
-    public void lookUp(String host) {
-        effects.add("look up " + host);
+    public void lookUp(String host, boolean isBackground) {
+        effects.add((isBackground ? "refresh " : "look up ") + host);
     }
 
     @Override
