@@ -1,37 +1,19 @@
-/** Gives the open clients a last turn when the process ends. */
+/** Gives the open clients a last turn when the process has nothing left to do. */
 
-/** What a client does at the end of the process. */
-export interface ExitWatcher {
-  /** Runs whenever the process has nothing left to do. */
-  beforeExit(): void;
-  /** Runs when the event loop will get no more turns, also after `process.exit()`. */
-  onExit(): void;
-}
+const callbacks = new Set<() => void>();
 
-const watchers = new Set<ExitWatcher>();
-
-function beforeExit(): void {
-  for (const watcher of watchers) watcher.beforeExit();
-}
-
-function onExit(): void {
-  for (const watcher of watchers) watcher.onExit();
+function runCallbacks(): void {
+  for (const callback of callbacks) callback();
 }
 
 /**
- * Registers a watcher, with one listener per event for all clients. Returns a function that
- * unregisters it.
+ * Calls `callback` before each normal exit, with one listener for all clients. Returns a function
+ * that unregisters it.
  */
-export function watchExit(watcher: ExitWatcher): () => void {
-  if (watchers.size === 0) {
-    process.on("beforeExit", beforeExit);
-    process.on("exit", onExit);
-  }
-  watchers.add(watcher);
+export function beforeExit(callback: () => void): () => void {
+  if (callbacks.size === 0) process.on("beforeExit", runCallbacks);
+  callbacks.add(callback);
   return () => {
-    if (watchers.delete(watcher) && watchers.size === 0) {
-      process.off("beforeExit", beforeExit);
-      process.off("exit", onExit);
-    }
+    if (callbacks.delete(callback) && callbacks.size === 0) process.off("beforeExit", runCallbacks);
   };
 }

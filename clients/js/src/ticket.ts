@@ -153,7 +153,10 @@ export class Ticket implements TicketLike {
       throw signal.reason;
     }
     dropped.unregister(this.#held);
-    await this.#driver.release(this.#held, signal);
+    await this.#driver.call<void, void>(
+      (waiter, nowMs) => this.#driver.core.release(this.#held, waiter, nowMs),
+      signal,
+    );
   }
 
   /**

@@ -1,9 +1,10 @@
-/** Tests that the core's timeouts leave out the time in which the client couldn't run. */
+/** Tests how the core allows for the time in which the client couldn't run. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { HeldTicket } from "../src/core/tickets.js";
 import { ERROR_HANDSHAKE_TIMEOUT, ROLE_LEADER } from "../src/wire/constants_gen.js";
-import { A, B, Rig } from "./rig.js";
+import { A, B, type Outcome, Rig } from "./rig.js";
 
 for (const [step, limitMs] of [
   ["greeting", 3000],
@@ -104,4 +105,72 @@ test("REQ-HOST-TURNS: a pong that is read late causes the next ping at once", ()
   rig.stall(4000);
   rig.reply("ping", { echo: 0 });
   assert.deepEqual(rig.names(), ["ping"]);
+});
+
+/** Releases a ticket, loses the connection, and answers the resent release with `not_held`. */
+function resendRelease(rig: Rig, ticket: HeldTicket): Outcome {
+  const outcome = rig.release(ticket);
+  assert.ok(rig.names().includes("release"), "the release was held back");
+  rig.disconnect();
+  const [{ fields }] = rig.ready(2).sent();
+  rig.reply("not_held", { request_id: fields.request_id });
+  return outcome;
+}
+
+test("REQ-RESEND-RELEASED: a release counts as sent within three keep-alives of a write", () => {
+  const rig = new Rig().ready(2);
+  const ticket = rig.hold("k", 7, { leaseMs: 60_000 });
+  rig.pass(2000);
+  assert.deepEqual(rig.names(), ["ping"]);
+  rig.jump(5999);
+  assert.equal(resendRelease(rig, ticket).value, undefined);
+});
+
+test("REQ-SCOPE-REPORT: a release after three keep-alives without a write hides no loss", () => {
+  const rig = new Rig().ready(2);
+  const ticket = rig.hold();
+  rig.jump(3000);
+  rig.abandon(rig.ping());
+  assert.deepEqual(rig.names(), []);
+  rig.jump(3000);
+  assert.equal(resendRelease(rig, ticket).kind, "lost");
+});
+
+for (const [afterMs, isProof] of [
+  [1999, false],
+  [2000, true],
+] as const) {
+  test(`REQ-RESEND-RELEASED: a reply ${afterMs} ms after a lapse proves ${isProof ? "an open connection" : "nothing"}`, () => {
+    const rig = new Rig().ready(2);
+    const ticket = rig.hold();
+    rig.jump(6000);
+    const { request } = rig.ping();
+    rig.output();
+    rig.jump(afterMs);
+    rig.reply("ping", { echo: request.id });
+    const outcome = resendRelease(rig, ticket);
+    if (isProof) assert.equal(outcome.value, undefined);
+    else assert.equal(outcome.kind, "lost");
+  });
+}
+
+test("REQ-RESEND-RELEASED: a lapse doesn't take back a copy that was sent before it", () => {
+  const rig = new Rig().ready(2);
+  const outcome = rig.release(rig.hold());
+  rig.output();
+  rig.disconnect();
+  rig.ready(2).jump(6000);
+  const [{ fields }] = rig.sent();
+  rig.reply("not_held", { request_id: fields.request_id });
+  assert.equal(outcome.value, undefined);
+});
+
+test("a release succeeds on a connection that has outlived a lapse", () => {
+  const rig = new Rig().ready(2);
+  const ticket = rig.hold();
+  rig.jump(6000);
+  const outcome = rig.release(ticket);
+  const [{ fields }] = rig.sent();
+  rig.reply("released", { request_id: fields.request_id });
+  assert.deepEqual([outcome.value, rig.disconnects], [undefined, []]);
 });

@@ -131,7 +131,7 @@ test("garbage-collected tickets and clients cause a warning", async () => {
     }
     console.log(await client.tryAcquire("dropped") === null ? "still held" : "free");
     await keeper.close();`;
-  const printed = await run(server.url, code, ["--expose-gc"]);
+  const printed = await run(server.url, code, { flags: ["--expose-gc"] });
   const lines = printed
     .replace(/in [\d.]+ s/, "in N s")
     .trim()

@@ -1,7 +1,7 @@
 /** Runs a real server in a separate process. */
 
 import assert from "node:assert/strict";
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { get } from "node:http";
@@ -179,14 +179,45 @@ export class Server implements AsyncDisposable {
   }
 }
 
+/** The command with which each runtime runs the module that is given as its next argument. */
+export const RUNTIMES = {
+  node: [process.execPath, "--input-type=module", "-e"],
+  bun: ["bun", "-e"],
+  deno: ["deno", "eval"],
+} as const;
+
+export type Runtime = keyof typeof RUNTIMES;
+
+/** Returns each runtime, with the reason to skip its tests if there is one. */
+export function runtimes(): { runtime: Runtime; skip: string | false }[] {
+  return (Object.keys(RUNTIMES) as Runtime[]).map((runtime) => {
+    const { error } = spawnSync(RUNTIMES[runtime][0], ["--version"]);
+    return { runtime, skip: error !== undefined && `${runtime} is not installed` };
+  });
+}
+
+interface RunOptions {
+  readonly runtime?: Runtime;
+  /** The runtime's flags. */
+  readonly flags?: readonly string[];
+  /** Code that runs before the library is imported. */
+  readonly prelude?: string;
+  /** The signal that must end the process. By default, it must exit with status 0. */
+  readonly endsWith?: NodeJS.Signals;
+}
+
 /**
  * Runs a script in a child process and returns its output once the process exits. The script has
  * access to a predefined client.
  */
-export async function run(url: string, source: string, flags: string[] = []): Promise<string> {
-  const code = `const { connect } = await import(${JSON.stringify(new URL("../src/index.js", import.meta.url))});
+export async function run(url: string, source: string, options: RunOptions = {}): Promise<string> {
+  const { runtime = "node", flags = [], prelude = "", endsWith } = options;
+  const code = `${prelude}
+    const { connect } = await import(${JSON.stringify(new URL("../src/index.js", import.meta.url))});
     const client = await connect(${JSON.stringify(url)});\n${source}`;
-  const child = spawn(process.execPath, [...flags, "--input-type=module", "-e", code], {
+  const [program, ...words] = RUNTIMES[runtime];
+  const child = spawn(program, [...flags, ...words, code], {
+    env: { ...process.env, DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1" },
     stdio: ["ignore", "pipe", "inherit"],
     timeout: LONG_MS,
   });
@@ -194,7 +225,7 @@ export async function run(url: string, source: string, flags: string[] = []): Pr
   child.stdout.on("data", (data) => {
     printed += data;
   });
-  const status = await new Promise((resolve) => child.once("close", resolve));
-  assert.equal(status, 0);
+  const [status, signal] = await once(child, "close");
+  assert.equal(status ?? signal, endsWith ?? 0);
   return printed;
 }

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { block, eventually, run, type Server } from "./server.js";
+import { block, eventually, type Runtime, run, type Server } from "./server.js";
 
 // Each way has its own client. All of them continue in the turn of the last grant, after the stall.
 const PROGRAM = `
@@ -54,20 +54,20 @@ const PROGRAM = `
 
 /**
  * Checks that each way of releasing reports the loss that `lose` causes during the stall. `lose`
- * gets the tickets' references, and the program runs `prelude` first.
+ * gets the tickets' references.
  */
 export async function expectLosses(
   server: Server,
+  runtime: Runtime,
   lose: (references: string[]) => Promise<void>,
-  prelude = "",
 ): Promise<void> {
   const file = join(server.folder, "stalled");
   const source = `const fs = await import("node:fs");
     const [url, file] = ${JSON.stringify([server.url, file])};
+    await client.close();
     ${block}
-    ${prelude}
     ${PROGRAM}`;
-  const printed = run(server.url, source, ["--no-warnings"]);
+  const printed = run(server.url, source, { runtime });
   await eventually("the program stalls", () => existsSync(file));
   const references = readFileSync(file, "utf8").split(" ");
   await server.until(({ tickets }) => tickets === references.length + 2);

@@ -1,8 +1,8 @@
 /** Tests releases that follow a time in which the client didn't read its socket. */
 
+import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { block, run, Server } from "./server.js";
-import { expectLosses } from "./stalled.js";
+import { block, LONG_MS, run, Server } from "./server.js";
 
 const server = await Server.start();
 after(() => server[Symbol.asyncDispose]());
@@ -20,7 +20,23 @@ for (const [when, ending] of Object.entries({
   });
 }
 
-test("REQ-SCOPE-REPORT: a release reports a restart during a stall, also under fake timers", async () => {
-  const fakeTimers = `(await import("node:test")).mock.timers.enable();`;
-  await expectLosses(server, () => server.replace(), fakeTimers);
+test("a lone release after a stall is sent in a signal handler that ends the process", async () => {
+  const source = `const ticket = await client.acquire("signalled", { leaseMs: 3_600_000 });
+    process.once("SIGHUP", () => {
+      ticket.release();
+      process.kill(process.pid, "SIGHUP");
+    });
+    setTimeout(() => {}, ${LONG_MS});
+    (${block})(50);
+    process.kill(process.pid, "SIGHUP");`;
+  await run(server.url, source, { endsWith: "SIGHUP" });
+  await server.empty();
+});
+
+test("a block with a stall ends under fake timers that were installed before the import", async () => {
+  const prelude = `(await import("node:test")).mock.timers.enable();`;
+  const source = `await client.withTicket("faked", () => (${block})(50));
+    console.log("ended");
+    process.exit();`;
+  assert.equal(await run(server.url, source, { prelude, flags: ["--no-warnings"] }), "ended\n");
 });

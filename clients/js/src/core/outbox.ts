@@ -1,19 +1,26 @@
 /** The outgoing frame queue. */
 
+import { OP_RELEASE } from "../wire/constants_gen.js";
 import { isCleanup, Request } from "./requests.js";
 
 /** A FIFO queue of outgoing requests and other frames. */
 export class Outbox {
   readonly items: (Buffer | Request)[] = [];
 
-  /** Returns all queued frames, and records that their requests were sent on this connection. */
-  take(serial: number): Buffer[] {
+  /**
+   * Returns all queued frames, and records that their requests were sent on this connection.
+   * `hasLapsed` says whether the server has closed it because the client was silent.
+   */
+  take(serial: number, hasLapsed: boolean): Buffer[] {
     const frames: Buffer[] = [];
     for (const item of this.items) {
       if (item instanceof Request) {
         // The request was abandoned before it was sent.
         if (item.settled && !isCleanup(item.op)) continue;
-        item.sendCount += 1;
+        // No server reads this copy, so `not_held` for the next one is a loss. Later copies always
+        // count, because the first may have released the ticket (REQ-RESEND-RELEASED).
+        const isInVain = hasLapsed && item.op === OP_RELEASE && item.sendCount === 0;
+        if (!isInVain) item.sendCount += 1;
         item.sentSerial = serial;
         frames.push(item.frame);
       } else {

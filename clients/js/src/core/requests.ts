@@ -59,7 +59,10 @@ export class Request {
    * queued.
    */
   queuedMs = 0;
-  /** The number of times the request has been written to a socket. */
+  /**
+   * The number of times the request has been written to a socket. A release's first copy doesn't
+   * count if the connection had lapsed.
+   */
   sendCount = 0;
   /**
    * The connection on which the request was last sent. A reply is valid only on that connection.

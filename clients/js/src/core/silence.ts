@@ -1,4 +1,4 @@
-/** Decides what to do about a connection on which nothing arrives. */
+/** Decides what to do about a connection on which the server or the client is silent. */
 
 import {
   CLIENT_EARLY_PING_DIVISOR,
@@ -18,6 +18,10 @@ export class Silence {
   isScouting = false;
   readonly #earlyMs: number;
   #sentMs: number;
+  /** When the client last wrote anything. Unlike `#sentMs`, it leaves out a ping that is queued. */
+  #writtenMs: number;
+  /** After a lapse, only bytes that arrive from this time on prove that the connection is open. */
+  #doubtedUntilMs = -NEVER;
   /** When a leader was sent the first request after it last spoke. A ping clears it. */
   #askedMs = NEVER;
   #dueMs: number;
@@ -35,10 +39,25 @@ export class Silence {
     nowMs: number,
   ) {
     this.#earlyMs = keepaliveMs / CLIENT_EARLY_PING_DIVISOR;
-    this.receivedMs = this.#sentMs = this.#dueMs = nowMs;
+    this.receivedMs = this.#sentMs = this.#writtenMs = this.#dueMs = nowMs;
   }
 
-  /** Records a write. Returns whether the next deadline may have become earlier. */
+  /**
+   * Whether the client was silent for so long that the server has closed the connection
+   * (REQ-SILENCE-CLOSE). The driver can't tell in time, because it can't poll a socket on demand.
+   */
+  hasLapsed(nowMs: number): boolean {
+    return this.#isOverdue(nowMs) || this.receivedMs < this.#doubtedUntilMs;
+  }
+
+  /** Records a write of any frames. */
+  onWrite(nowMs: number): void {
+    // The bytes that are read just after a stall may have arrived before the server closed.
+    if (this.#isOverdue(nowMs)) this.#doubtedUntilMs = nowMs + this.keepaliveMs;
+    this.#writtenMs = nowMs;
+  }
+
+  /** Records a write of requests. Returns whether the next deadline may have become earlier. */
   onRequestsWritten(nowMs: number): boolean {
     this.#sentMs = nowMs;
     if (!this.isLeader) return false;
@@ -80,6 +99,11 @@ export class Silence {
     this.#graceGivenForMs = this.receivedMs;
     this.#graceUntilMs = nowMs + this.#earlyMs;
     return true;
+  }
+
+  /** With a shorter limit, a release that the server did execute could be reported as a loss. */
+  #isOverdue(nowMs: number): boolean {
+    return nowMs - this.#writtenMs >= SILENCE_KEEPALIVES * this.keepaliveMs;
   }
 
   #deadMs(): number {

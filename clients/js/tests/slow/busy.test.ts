@@ -8,7 +8,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
 import { connect, createClient, ReplyTimeoutError, type TicketingEvent } from "../../src/index.js";
 import { makeCertificates } from "../certificates.js";
-import { block, LONG_MS, QUIET, run, Server, UNIT_MS, variables } from "../server.js";
+import { block, LONG_MS, QUIET, run, runtimes, Server, UNIT_MS, variables } from "../server.js";
 import { expectLosses } from "../stalled.js";
 
 const KEEPALIVE_MS = 1000 * Math.ceil(UNIT_MS / 100);
@@ -32,6 +32,24 @@ for (const [how, giveTurn] of Object.entries({ setImmediate: turn, setTimeout: (
     });
   }
 }
+
+test("REQ-HOST-TURNS: a release between blocking steps holds back no ping or renewal", async () => {
+  const seen = new Set<string>();
+  const onEvent = ({ kind }: TicketingEvent) => seen.add(kind);
+  await using client = await connect(server.url, { logger: QUIET, onEvent });
+  const options = { leaseMs: 6 * KEEPALIVE_MS, autoExtend: true };
+  await client.withTicket("kept", options, async () => {
+    const other = await client.acquire("released", { leaseMs: 3_600_000 });
+    let released: Promise<void> | undefined;
+    for (let step = 0; step < 6; step += 1) {
+      block(1.5 * KEEPALIVE_MS);
+      released ??= other.release();
+      await turn();
+    }
+    await released;
+  });
+  assert.ok(!seen.has("disconnected"));
+});
 
 // After 5 s, the server has given up waiting for the hello.
 for (const busyMs of [3500, 6000]) {
@@ -129,27 +147,21 @@ test("REQ-SHUT-BOUND: a close reconnects and releases between blocking steps", a
   assert.ok(await other.tryAcquire("k"));
 });
 
-for (const isTls of [false, true]) {
-  test(`REQ-SCOPE-REPORT: a release reports a loss during a long stall (TLS: ${isTls})`, async () => {
-    const file = (name: string) => join(server.folder, name);
-    makeCertificates(server.folder);
-    const flags = ["--keepalive", `${KEEPALIVE_MS}ms`];
-    if (isTls) flags.push("--tls-cert", file("server.pem"), "--tls-key", file("server.key"));
-    await using own = await Server.start(flags);
-    using _ = variables(isTls ? { TICKETING_CA_FILE: file("ca.pem") } : {});
-    await expectLosses(own, async (references) => {
-      await own.until(({ connections }) => connections === 0);
-      await using other = await connect(own.url);
-      for (const reference of references) await (await other.adopt(reference)).release();
+for (const { runtime, skip } of runtimes()) {
+  for (const isTls of [false, true]) {
+    const name = `REQ-SCOPE-REPORT: ${runtime} reports a loss during a long stall (TLS: ${isTls})`;
+    test(name, { skip }, async () => {
+      const file = (name: string) => join(server.folder, name);
+      makeCertificates(server.folder);
+      const flags = ["--keepalive", `${KEEPALIVE_MS}ms`];
+      if (isTls) flags.push("--tls-cert", file("server.pem"), "--tls-key", file("server.key"));
+      await using own = await Server.start(flags);
+      using _ = variables(isTls ? { TICKETING_CA_FILE: file("ca.pem") } : {});
+      await expectLosses(own, runtime, async (references) => {
+        await own.until(({ connections }) => connections === 0);
+        await using other = await connect(own.url);
+        for (const reference of references) await (await other.adopt(reference)).release();
+      });
     });
-  });
+  }
 }
-
-test("REQ-SCOPE-REPORT: a release over TLS reports a restart during a stall", async () => {
-  const file = (name: string) => join(server.folder, name);
-  makeCertificates(server.folder);
-  const files = ["--tls-cert", file("server.pem"), "--tls-key", file("server.key")];
-  await using secure = await Server.start(files);
-  using _ = variables({ TICKETING_CA_FILE: file("ca.pem") });
-  await expectLosses(secure, () => secure.replace());
-});
