@@ -5,10 +5,13 @@
 
 import dns from "node:dns/promises";
 import { captureContext } from "./context.js";
-import { setTimeout } from "./timers.js";
+import { clearTimeout, setTimeout } from "./timers.js";
 
 // A running look-up keeps the process alive. This pause lets it exit, however long the queue is.
 const PAUSE_MS = 10;
+// A look-up over TCP may never end. One that is given up keeps its slot in Node's thread pool, so
+// the limit must be longer than the time in which a resolver gives up on silent name servers.
+const LIMIT_MS = 60_000;
 
 /** Receives the outcome of each look-up, exactly once. Neither method may throw. */
 export interface LookUpListener {
@@ -33,6 +36,18 @@ async function addressesOf(host: string): Promise<string[]> {
   const found = await dns.lookup(host, { all: true });
   if (found.length === 0) throw new Error(`the name '${host}' has no address`);
   return found.map(({ address }) => address);
+}
+
+/** Like `addressesOf`, but fails after `LIMIT_MS`, and then drops the answer. */
+function addressesInTime(host: string): Promise<string[]> {
+  return new Promise((resolve, reject) => {
+    const giveUp = () =>
+      reject(new Error(`the name '${host}' was not resolved within ${LIMIT_MS} ms`));
+    const timer = setTimeout(giveUp, LIMIT_MS).unref();
+    addressesOf(host)
+      .then(resolve, reject)
+      .finally(() => clearTimeout(timer));
+  });
 }
 
 /** One client's look-ups. */
@@ -74,7 +89,7 @@ export class LookUps {
   }
 
   #run(host: string): Promise<void> {
-    return addressesOf(host).then(
+    return addressesInTime(host).then(
       (addresses) => {
         this.#needed.delete(host);
         this.listener.resolved(host, addresses);

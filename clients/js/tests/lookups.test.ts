@@ -116,3 +116,13 @@ test("REQ-SHUT-ENDS: a client's attempt skips the queue, and close doesn't wait 
   await pinged;
   for (const host of ["node.test", "slow.test"]) await resolver.answer(host);
 });
+
+test("the time limit of a look-up doesn't keep the process alive", async () => {
+  const code = `import dns from "node:dns/promises";
+    import { LookUps } from ${JSON.stringify(new URL("../src/lookups.js", import.meta.url))};
+    dns.lookup = () => new Promise(() => console.log("asked"));
+    new LookUps({ notResolved: () => console.log("failed") }).request("a");`;
+  const flags = ["--input-type=module", "-e", code];
+  const { stdout } = await promisify(execFile)(process.execPath, flags, { timeout: LONG_MS });
+  assert.equal(stdout, "asked\n");
+});
