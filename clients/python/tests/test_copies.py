@@ -107,6 +107,41 @@ def test_a_released_pickle_gives_a_separate_client_each_time(api):
         run(check_separate(pickle.loads(data), pickle.loads(data)))
 
 
+@each_api
+def test_a_pickle_has_only_what_earlier_releases_can_load(api):
+    """Workers may run an older version than the program that sends them a client."""
+    client = APIS[api].connect(lazy=True)
+    assert b"RandomId" not in pickle.dumps(client)
+    assert (len(client._settings), len(client._options)) == (20, 20)
+
+
+SAME_RANDOM_STATE = {
+    "sync": """
+        client = ticketing.sync.connect(lazy=True, lease=3600)
+        ticket = client.try_acquire("k")
+        print(ticket is not None, flush=True)
+        os._exit(0)
+    """,
+    "asyncio": """
+        client = ticketing.connect(lazy=True, lease=3600)
+        async def main():
+            ticket = await client.try_acquire("k")
+            print(ticket is not None, flush=True)
+            os._exit(0)
+        asyncio.run(main())
+    """,
+}
+
+
+@each_api
+def test_only_one_of_two_processes_with_the_same_random_state_gets_a_key(api):
+    """REQ-BYTES-COPIES: processes that are restored from one snapshot have such a state."""
+    prelude = "import asyncio, os, random, ticketing.sync\nos.urandom = random.Random(1).randbytes"
+    with ServerThread() as server:
+        outputs = [run_program(SAME_RANDOM_STATE[api], server.url, prelude=prelude) for _ in "ab"]
+    assert [done.stdout for done in outputs] == ["True\n", "False\n"]
+
+
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
 def test_a_client_that_is_opened_after_a_fork_is_separate():
     """REQ-FORK-NEW: the parent has only created the client."""

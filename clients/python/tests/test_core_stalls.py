@@ -165,3 +165,19 @@ def test_a_scout_outlasts_a_stall() -> None:
     rig.at(3)
     stall(rig, 2)
     assert (rig.connects, rig.disconnects) == ([A, B], [])
+
+
+def test_the_first_try_after_a_thaw_succeeds_although_the_connection_is_dead() -> None:
+    """REQ-HOST-STALL REQ-ALIVE-DEAD: a gateway has forgotten the connection of a frozen process."""
+    rig = Rig().ready(keepalive_s=5)
+    stall(rig, 60)
+    call = rig.acquire(wait=0)
+    assert rig.names() == ["ping", "acquire"]
+    rig.at(4.999)
+    assert rig.disconnects == []
+    rig.at(0.001)
+    assert len(rig.disconnects) == 1
+    rig.ready()
+    assert rig.names() == ["acquire"]
+    rig.reply("granted", request_id=call.request.id, token=7, waited_ms=0)
+    assert call.waiter.value.token == 7
