@@ -1,7 +1,10 @@
 using System;
+using System.Collections.Concurrent;
+using System.Linq;
 using System.Net;
 using System.Threading;
 using System.Threading.Tasks;
+using Ticketing.Core;
 using Xunit;
 using static Ticketing.Tests.TestServer;
 
@@ -69,6 +72,58 @@ namespace Ticketing.Tests
             Assert.Equal(1, lookups);
         }
 
+        // REQ-URL-RESOLVE
+        [Fact]
+        public async Task ALookupFailsAfterAMinuteAndItsAnswerIsDropped()
+        {
+            await using var client = NewClient(_ => Found);
+            var held = HoldLookups(client);
+            var acquire = client.AcquireAsync("lookup/endless", Patient);
+            await EventuallyAsync("a look-up starts", () => held.Count == 1);
+            var first = client.Driver.Read(_ => client.Driver.Lookups.Single());
+            client.Driver.Do((core, nowNs) =>
+            {
+                for (var second = 1; second <= 70; second++)
+                    client.Driver.AgeLookups(nowNs + second * Time.NsPerS);
+                core.Link.ReconnectNow(nowNs); // The back-off would end a minute from now.
+            });
+            Assert.Equal(60, first.AgeNs / Time.NsPerS);
+            await EventuallyAsync("a second look-up starts", () => held.Count == 2);
+            held.First()();
+            var answers = -1;
+            client.Driver.Do((core, _) => answers = core.Names.Answer("nodes.test").Count);
+            Assert.Equal(0, answers);
+            held.Last()();
+            await (await acquire).ReleaseAsync();
+        }
+
+        // REQ-URL-RESOLVE
+        [Fact]
+        public async Task TheTimerAgesALookup()
+        {
+            await using var client = NewClient(_ => Found);
+            var held = HoldLookups(client);
+            var acquire = client.AcquireAsync("lookup/aged", Patient);
+            await EventuallyAsync("a look-up starts", () => held.Count == 1);
+            await EventuallyAsync("it ages", () => client.Driver.Read(_ => client.Driver.Lookups.Single().AgeNs) > 0);
+            held.Single()();
+            await (await acquire).ReleaseAsync();
+        }
+
+        // REQ-URL-RESOLVE REQ-HOST-STALL
+        [Fact]
+        public async Task AStallDoesNotFailALookup()
+        {
+            await using var client = NewClient(_ => Found);
+            var held = HoldLookups(client);
+            var acquire = client.AcquireAsync("lookup/stalled", Patient);
+            await EventuallyAsync("a look-up starts", () => held.Count == 1);
+            client.Driver.Do((_, nowNs) => client.Driver.AgeLookups(nowNs + 3600 * Time.NsPerS));
+            Assert.Equal(1, client.Driver.Read(_ => client.Driver.Lookups.Count));
+            held.Single()();
+            await (await acquire).ReleaseAsync();
+        }
+
         // REQ-SHUT-ENDS
         [Fact]
         public async Task ClosingDoesNotWaitForALookup()
@@ -90,6 +145,20 @@ namespace Ticketing.Tests
             {
                 answer.Set();
             }
+        }
+
+        /// <summary>Returns the client's look-ups, each of which ends only when the test runs it.</summary>
+        private static ConcurrentQueue<Action> HoldLookups(TicketingClient client)
+        {
+            var (start, held) = (client.Driver.ThreadStarter, new ConcurrentQueue<Action>());
+            client.Driver.ThreadStarter = (job, run) =>
+            {
+                if (job == "names")
+                    held.Enqueue(run);
+                else
+                    start(job, run);
+            };
+            return held;
         }
 
         /// <summary>Creates a client whose resolver gets the number of each look-up, counting from 1.</summary>

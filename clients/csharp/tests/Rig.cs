@@ -19,12 +19,13 @@ namespace Ticketing.Tests
         internal Rig() : this("192.0.2.1") => Connect();
 
         /// <summary>Creates a client that has begun to connect to the host.</summary>
-        internal Rig(string host, long connectForMs = 0)
+        internal Rig(string host, long connectForMs = 0, bool hasRandomId = false)
         {
             var settings = new Settings
             {
                 Endpoints = new[] { new Endpoint(host, 1) },
                 ClientId = 1,
+                HasRandomId = hasRandomId,
                 Seed = new byte[16],
                 Label = Label.Explicit("test é"),
                 Secret = Secret,
@@ -41,6 +42,9 @@ namespace Ticketing.Tests
         internal long NowNs { get; private set; } = 1_000_000 * Ms;
         internal Dictionary<string, object> Hello { get; private set; } = new Dictionary<string, object>();
         internal List<Effect> Effects { get; } = new List<Effect>();
+
+        /// <summary>The nonce of the server's next greetings.</summary>
+        internal byte[] Nonce { get; set; } = new byte[16];
 
         /// <summary>Performs and records the actions that the core has requested.</summary>
         internal void Run()
@@ -97,7 +101,7 @@ namespace Ticketing.Tests
             Run();
             var to = Effects.OfType<ConnectTo>().Last();
             var mode = (byte)(slot == 255 ? ConstantsGen.ModeStandalone : ConstantsGen.ModeCluster);
-            var greeting = Bytes.Join(ConstantsGen.GreetingMagic, new byte[] { 4, version, mode, slot }, new byte[16]);
+            var greeting = Bytes.Join(ConstantsGen.GreetingMagic, new byte[] { 4, version, mode, slot }, Nonce);
             Core.Receive(to.Serial, greeting, NowNs);
             Run();
             Hello = (to.IsScout ? ServerSide.DecodeRequest(Effects.OfType<SendHello>().Last().Frame) : Sent().Single()).Item2;

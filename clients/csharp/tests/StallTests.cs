@@ -1,4 +1,5 @@
 using System;
+using System.Linq;
 using Ticketing.Core;
 using Xunit;
 
@@ -135,6 +136,26 @@ namespace Ticketing.Tests
             rig.Pass(200);
             rig.Core.Close(closed, rig.NowNs);
             return (rig, closed);
+        }
+
+        // REQ-HOST-STALL REQ-ALIVE-DEAD: a gateway has forgotten the connection of a frozen process.
+        [Fact]
+        public void TheFirstTryAfterAThawSucceedsAlthoughTheConnectionIsDead()
+        {
+            var rig = new Rig("192.0.2.1");
+            rig.Connect(keepaliveS: 5);
+            rig.Stall(60_000);
+            var (call, request) = rig.Acquire("k", waitMs: 0);
+            for (var ms = 0; ms < 5500 && rig.Dialled.Count() == 1; ms += 10)
+            {
+                rig.Sent();
+                rig.Pass(10);
+            }
+            Assert.Equal(2, rig.Dialled.Count());
+            rig.Connect();
+            Assert.Equal($"acquire {request.Id}", rig.SentText());
+            rig.Reply("granted", ("request_id", request.Id), ("token", 7), ("waited_ms", 0));
+            Assert.NotNull(Rig.Result(call));
         }
 
         // REQ-HOST-STALL REQ-HOST-EXPIRED

@@ -1,4 +1,5 @@
 using System;
+using System.Buffers.Binary;
 using System.Collections.Generic;
 using System.Diagnostics;
 using System.IO;
@@ -74,6 +75,7 @@ namespace Ticketing.Core
         private Exception? closeCause;
         private ulong serials;
         private uint hellos;
+        private ulong clientId;
 
         /// <summary>Why the last round of connection attempts failed, or null if the client has connected
         /// since then.</summary>
@@ -82,6 +84,7 @@ namespace Ticketing.Core
         internal ClientCore(Settings settings)
         {
             Settings = settings;
+            clientId = settings.ClientId;
             Requests = new Requests(this);
             Tickets = new Tickets(this);
             Names = new Names(this);
@@ -176,8 +179,14 @@ namespace Ticketing.Core
         /// <summary>Numbers a connection of the link or its scout.</summary>
         internal ulong TakeSerial() => ++serials;
 
-        /// <summary>Numbers a hello of the link or its scout.</summary>
-        internal uint TakeHelloNumber() => ++hellos;
+        /// <summary>Returns the client id and the connection number for a hello of the link or its scout.</summary>
+        internal (ulong ClientId, uint Number) TakeHelloIdentity(byte[] greeting)
+        {
+            // Copies from one snapshot have the same random numbers, but get different nonces.
+            if (hellos == 0 && Settings.HasRandomId)
+                clientId ^= BinaryPrimitives.ReadUInt64BigEndian(greeting.AsSpan(greeting.Length - sizeof(ulong)));
+            return (clientId, ++hellos);
+        }
 
         internal void Emit(Effect effect) => effects.Add(effect);
 

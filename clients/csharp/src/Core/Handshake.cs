@@ -67,9 +67,10 @@ namespace Ticketing.Core
         /// <summary>Returns the frame that answers the greeting, with the client's next connection number.</summary>
         internal byte[] HelloFrame(byte[] secret)
         {
-            var (settings, number, version) = (core.Settings, core.TakeHelloNumber(), Greeting!.CommonVersion);
+            var (settings, version) = (core.Settings, Greeting!.CommonVersion);
+            var (clientId, number) = core.TakeHelloIdentity(received);
             (Secret, nonce) = (secret, Hello.ClientNonce(settings.Seed, number));
-            return new Hello(version, settings.ClientId, number, nonce, settings.Label.For(version)).Frame(secret, received);
+            return new Hello(version, clientId, number, nonce, settings.Label.For(version)).Frame(secret, received);
         }
 
         /// <summary>Authenticates the server.</summary>

@@ -9,6 +9,10 @@ namespace Ticketing.Core
     {
         internal IReadOnlyList<Endpoint> Endpoints { get; set; } = Array.Empty<Endpoint>();
         internal ulong ClientId { get; set; }
+
+        /// <summary>Whether the library chose <see cref="ClientId"/>, which the first greeting therefore changes.</summary>
+        internal bool HasRandomId { get; set; }
+
         internal byte[] Seed { get; set; } = Array.Empty<byte>();
         internal Label Label { get; set; } = null!;
         internal byte[] Secret { get; set; } = Array.Empty<byte>();

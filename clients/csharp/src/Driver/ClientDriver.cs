@@ -19,7 +19,7 @@ namespace Ticketing.Driver
     {
         /// <summary>The longest that the driver sleeps before checking the clock. The limit is needed because
         /// a lease can expire while the machine is suspended and its timers are paused.</summary>
-        private const long LongestSleepNs = Time.NsPerS;
+        internal const long LongestSleepNs = Time.NsPerS;
 
         /// <summary>If the timer is later than this, the client could not run, as in a long GC pause.</summary>
         private const long StallNs = 100 * Time.NsPerMs;
@@ -51,6 +51,9 @@ namespace Ticketing.Driver
         internal Transport Transport { get; }
         internal Logger Log { get; }
         internal Losses Losses { get; }
+
+        /// <summary>The look-ups whose end hasn't been reported to the core. Use it only under the lock.</summary>
+        internal List<Lookup> Lookups { get; } = new List<Lookup>();
 
         /// <summary>Whether no release or cancel request is left to send.</summary>
         internal bool IsFlushed => Read(_ => !core.HasPendingCleanup);
@@ -240,7 +243,9 @@ namespace Ticketing.Driver
                     settled.Call.Settle(settled.Ticket, settled.Failure); // Runs no caller code inline.
                     break;
                 case Resolve name:
-                    new Lookup(this, name.Host).Start();
+                    var lookup = new Lookup(this, name.Host);
+                    Lookups.Add(lookup);
+                    lookup.Start();
                     break;
                 case ConnectTo to:
                     Exit.Watch(this);
@@ -324,11 +329,22 @@ namespace Ticketing.Driver
             }
         }
 
+        /// <summary>Fails the look-ups that have reached their time limit. Call it through <see cref="Do"/>.</summary>
+        internal void AgeLookups(long nowNs)
+        {
+            for (var at = Lookups.Count - 1; at >= 0; at--)
+                Lookups[at].OnTime(core, nowNs);
+        }
+
         private void HandleTime()
         {
             try
             {
-                Do((core, nowNs) => core.OnTime(nowNs));
+                Do((core, nowNs) =>
+                {
+                    core.OnTime(nowNs);
+                    AgeLookups(nowNs);
+                });
             }
             catch (TicketingException problem) when (IsShortage(problem))
             {

@@ -29,6 +29,7 @@ namespace Ticketing.Driver
         {
             Endpoints = target.Endpoints,
             ClientId = options.ClientId ?? BinaryPrimitives.ReadUInt64BigEndian(Random(8)),
+            HasRandomId = options.ClientId == null,
             Seed = Sized("Seed", options.Seed, 16) ?? Random(16),
             Label = options.Label != null ? Label.Explicit(options.Label) : Label.FromName(Name(options), Version),
             Secret = secret,
