@@ -107,6 +107,25 @@ test("REQ-HOST-TURNS: a pong that is read late causes the next ping at once", ()
   assert.deepEqual(rig.names(), ["ping"]);
 });
 
+for (const first of ["timer", "call"]) {
+  test(`REQ-HOST-STALL: a try succeeds after a freeze that killed the connection (${first} first)`, () => {
+    const rig = new Rig().ready(5);
+    const dead = rig.serial;
+    rig.jump(60_000);
+    rig.core.stalled(59_000); // The driver's timer was due after a second.
+    if (first === "timer") rig.pass(0);
+    const { request, outcome } = rig.acquire("k", { waitTimeoutMs: 0 });
+    assert.ok(rig.names().includes("acquire"));
+    for (let waitedMs = 0; rig.serial === dead; waitedMs += 100) {
+      assert.ok(waitedMs <= 5000, "the dead connection is kept for over a keep-alive interval");
+      rig.pass(100);
+    }
+    assert.deepEqual(rig.ready(5).names(), ["acquire"]);
+    rig.grant(request.id);
+    assert.equal((outcome.value as HeldTicket).token, 7n);
+  });
+}
+
 /** Releases a ticket, loses the connection, and answers the resent release with `not_held`. */
 function resendRelease(rig: Rig, ticket: HeldTicket): Outcome {
   const outcome = rig.release(ticket);

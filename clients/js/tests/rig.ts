@@ -25,6 +25,7 @@ export const FOREVER_MS = 0xffffffff;
 const SETTINGS: CoreSettings = {
   endpoints: [A],
   clientId: 42n,
+  hasRandomId: false,
   seed: Uint8Array.from({ length: 16 }, (_, at) => at),
   labels: { text: Buffer.from("a test;javascript/0"), ascii: Buffer.from("a_test;javascript/0") },
   secret: Buffer.alloc(0),
@@ -89,6 +90,7 @@ export class Rig {
   connects: string[] = [];
   serial = 0;
   readonly disconnects: number[] = [];
+  readonly scoutHellos: Uint8Array[] = [];
   readonly events: TicketingEvent[] = [];
   readonly logs: { level: string; text: string }[] = [];
   readonly ended: HeldTicket[] = [];
@@ -98,6 +100,8 @@ export class Rig {
   greeting = Buffer.alloc(0);
   /** The highest version that the next greeting offers. */
   maxVersion = 5;
+  /** The nonce of the next greeting. */
+  nonce = Buffer.alloc(16, 100);
 
   constructor(changes: Partial<CoreSettings> = {}) {
     this.core = new ClientCore({ ...SETTINGS, ...changes });
@@ -110,6 +114,7 @@ export class Rig {
     for (const effect of this.core.effects.splice(0)) {
       if (effect.kind === "settled") effect.waiter.settle(effect.value, effect.error);
       else if (effect.kind === "disconnect") this.disconnects.push(effect.serial);
+      else if (effect.kind === "send") this.scoutHellos.push(effect.data);
       else if (effect.kind === "notify") this.events.push(effect.event);
       else if (effect.kind === "log") this.logs.push(effect);
       else if (effect.kind === "find_forgotten") this.searches += 1;
@@ -199,9 +204,8 @@ export class Rig {
 
   /** Sends the server's greeting, which is a cluster node's if it has a slot. */
   greet(low = 4, high = this.maxVersion, slot?: number): void {
-    const nonce = Buffer.alloc(16, 100);
     const place = slot === undefined ? [0, 255] : [1, slot];
-    this.greeting = Buffer.concat([GREETING_MAGIC, Buffer.of(low, high, ...place), nonce]);
+    this.greeting = Buffer.concat([GREETING_MAGIC, Buffer.of(low, high, ...place), this.nonce]);
     this.feed(this.greeting);
   }
 
