@@ -1,5 +1,5 @@
-// Delays the syncs, refuses the socket options and answers the DNS look-ups of a program that loads
-// this file with LD_PRELOAD.
+// Delays or fails the syncs, refuses the socket options and answers the DNS look-ups of a program
+// that loads this file with LD_PRELOAD.
 // system_faults.py controls it through the files in the folder FAULTS_FOLDER.
 
 #define _GNU_SOURCE
@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -29,15 +30,20 @@ static char *read_line(const char *name, char *text) {
     return text;
 }
 
-static int sync_late(long call, int fd) {
+static int faulty_sync(long call, int fd) {
     char text[TEXT_BYTES];
+    struct stat status;
+    if (!fstat(fd, &status) && S_ISDIR(status.st_mode) && *read_line("folder_errno", text)) {
+        errno = atoi(text);
+        return -1;
+    }
     for (long ms = 0; ms < atol(read_line("sync_ms", text)); ms += STEP_MS) usleep(1000 * STEP_MS);
     return (int)syscall(call, fd);
 }
 
-int fsync(int fd) { return sync_late(SYS_fsync, fd); }
+int fsync(int fd) { return faulty_sync(SYS_fsync, fd); }
 
-int fdatasync(int fd) { return sync_late(SYS_fdatasync, fd); }
+int fdatasync(int fd) { return faulty_sync(SYS_fdatasync, fd); }
 
 int setsockopt(int fd, int level, int option, const void *value, socklen_t length) {
     char name[TEXT_BYTES], text[TEXT_BYTES];

@@ -1,4 +1,4 @@
-"""Gives a server process a slow disk, a faulty resolver or a kernel that lacks socket options."""
+"""Gives a server process a faulty disk or resolver, or a kernel that lacks socket options."""
 
 from __future__ import annotations
 
@@ -35,6 +35,10 @@ class SystemFaults:
     def delay_syncs(self, seconds: float) -> None:
         """Set how long each sync takes. This also affects those that have begun."""
         self._write("sync_ms", str(int(1_000 * seconds)))
+
+    def fail_folder_syncs(self, number: int) -> None:
+        """Make each sync of a folder fail with this `errno`. Files can still be synced."""
+        self._write("folder_errno", str(number))
 
     def refuse_options(self, level: int, *options: int) -> None:
         """Make `setsockopt` fail for these options."""

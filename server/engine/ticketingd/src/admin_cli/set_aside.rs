@@ -145,6 +145,7 @@ mod unix {
     use rustix::io::Errno;
 
     use super::*;
+    use crate::driver::node::disk::sync_folder;
 
     pub fn move_files(path: &Path, names: &[&str], number: &str) -> io::Result<()> {
         let top = File::open(path)?;
@@ -155,7 +156,7 @@ mod unix {
             OFlags::CREATE | OFlags::NOFOLLOW,
             Mode::RUSR | Mode::WUSR,
         )?;
-        top.sync_all()?;
+        sync_folder(&top)?;
         // Older releases refuse the mark only once the identity is gone.
         for is_identity in [true, false] {
             for &name in names
@@ -164,17 +165,17 @@ mod unix {
             {
                 renameat(&top, name, &to, name)?;
             }
-            to.sync_all()?;
-            top.sync_all()?;
+            sync_folder(&to)?;
+            sync_folder(&top)?;
         }
         unlinkat(&top, SETTING_ASIDE_FILE, AtFlags::empty())?;
-        top.sync_all()
+        sync_folder(&top)
     }
 
     /// Open a folder, after creating it for its parent's owner if necessary.
     fn make_folder(parent: &File, name: &str) -> io::Result<File> {
         match mkdirat(parent, name, Mode::RWXU) {
-            Ok(()) | Err(Errno::EXIST) => parent.sync_all()?,
+            Ok(()) | Err(Errno::EXIST) => sync_folder(parent)?,
             Err(error) => return Err(error.into()),
         }
         // The directory's owner could plant a link, to have root give away another folder.

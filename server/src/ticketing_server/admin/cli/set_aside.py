@@ -16,7 +16,7 @@ from pathlib import Path
 from ticketing_server.admin.cli.errors import DIRECTORY, USAGE, AdminError
 from ticketing_server.admin.cli.offline import explaining_errors, not_a_data_directory
 from ticketing_server.driver.disk.real_directory import RealDirectory
-from ticketing_server.driver.disk.syncing import sync_all
+from ticketing_server.driver.disk.syncing import sync_folder
 from ticketing_server.driver.logger import readable
 from ticketing_server.protocol import formats_gen as formats
 from ticketing_server.settings.permissions import dangling_link
@@ -98,23 +98,23 @@ def _move(path: Path, names: list[str], number: str) -> None:
         _closing(_make_folder(parent, number)) as to,
     ):
         os.close(os.open(_MARK, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=top))
-        sync_all(top)
+        sync_folder(top)
         # Older releases refuse the mark only once the identity is gone.
         for is_identity in (True, False):
             for name in names:
                 if (name == formats.IDENTITY_FILE) == is_identity:
                     os.rename(name, name, src_dir_fd=top, dst_dir_fd=to)
-            sync_all(to)
-            sync_all(top)
+            sync_folder(to)
+            sync_folder(top)
         os.unlink(_MARK, dir_fd=top)
-        sync_all(top)
+        sync_folder(top)
 
 
 def _make_folder(parent: int, name: str) -> int:
     """Open a folder, after creating it for its parent's owner if necessary."""
     with suppress(FileExistsError):
         os.mkdir(name, 0o700, dir_fd=parent)
-    sync_all(parent)
+    sync_folder(parent)
     # The directory's owner could plant a link, to have root give away another folder.
     folder = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
     if os.geteuid() == 0 and os.fstat(folder).st_uid == 0:

@@ -14,7 +14,7 @@ from threading import Lock, Thread
 
 from ticketing_server.driver.descriptors import KEPT_FROM_CLIENTS, Reserve, ceiling, explain
 from ticketing_server.driver.disk.nesting import refuse_if_nested
-from ticketing_server.driver.disk.syncing import Pace, sync_all, sync_data
+from ticketing_server.driver.disk.syncing import Pace, sync_data, sync_folder
 from ticketing_server.driver.threads import try_start
 from ticketing_server.settings.permissions import directory_problem
 from ticketing_server.storage.directory import UnusableDirectory
@@ -234,7 +234,7 @@ class RealDirectory:
 
     def sync_directory(self) -> None:
         """Wait until the directory entries are on disk."""
-        sync_all(self._fd)
+        sync_folder(self._fd)
 
     def _open(self, name: str, flags: int) -> int:
         return self._reserve.open(name, flags, self._fd)
@@ -268,7 +268,7 @@ def _make(path: Path) -> None:
     for made in missing:
         fd = os.open(made.parent, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            sync_all(fd)
+            sync_folder(fd)
         except OSError:
             # The next start must not use a directory that a power failure may take away.
             with suppress(OSError):

@@ -19,12 +19,26 @@ _UNSUPPORTED = (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY)
 def sync_data(fd: int) -> None:
     """Wait until a file's contents would survive a power failure."""
     if hasattr(fcntl, "F_FULLFSYNC") or not hasattr(os, "fdatasync"):
-        sync_all(fd)
+        _sync_all(fd)
     else:
         os.fdatasync(fd)
 
 
-def sync_all(fd: int) -> None:
+def sync_folder(fd: int) -> None:
+    """Wait until the names in a folder would survive a power failure."""
+    try:
+        _sync_all(fd)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):
+            raise
+        raise OSError(
+            error.errno,
+            f"its file system can't sync a folder ({error.strerror}), so a power failure could lose"
+            " files. Use a local disk or a block volume",
+        ) from None
+
+
+def _sync_all(fd: int) -> None:
     """Wait until a file or directory, with its metadata, would survive a power failure."""
     # On macOS, `fsync` leaves the data in the drive's cache.
     if (full := getattr(fcntl, "F_FULLFSYNC", None)) is not None:

@@ -27,7 +27,7 @@ pub struct Locked {
 }
 
 #[cfg(unix)]
-pub use self::real_directory::lock;
+pub use self::real_directory::{lock, sync_folder};
 
 #[cfg(not(unix))]
 pub fn lock(

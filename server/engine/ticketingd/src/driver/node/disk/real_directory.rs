@@ -112,6 +112,20 @@ fn open_folder(path: &Path) -> io::Result<File> {
     .into())
 }
 
+/// Wait until the names in a folder would survive a power failure.
+pub fn sync_folder(folder: &File) -> io::Result<()> {
+    folder.sync_all().map_err(|error| {
+        let Some(Errno::INVAL | Errno::NOTSUP) = Errno::from_io_error(&error) else {
+            return error;
+        };
+        io::Error::other(format!(
+            "its file system can't sync a folder ({}), so a power failure could lose files. Use a \
+             local disk or a block volume",
+            explain(&error)
+        ))
+    })
+}
+
 /// Create the directory and its parents if they are missing.
 fn make(path: &Path) -> io::Result<()> {
     let missing = Vec::from_iter(
@@ -124,8 +138,7 @@ fn make(path: &Path) -> io::Result<()> {
             .create(made)?;
         // After a failed sync, the next start must not use a directory that a power failure may
         // take away.
-        open_folder(&made.join(".."))?
-            .sync_all()
+        sync_folder(&open_folder(&made.join(".."))?)
             .inspect_err(|_| _ = std::fs::remove_dir(made))?;
     }
     Ok(())
@@ -388,7 +401,7 @@ impl Directory for RealDirectory {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.folder.sync_all()
+        sync_folder(&self.folder)
     }
 }
 
