@@ -1,5 +1,6 @@
 """Three `ticketingd` nodes that clients know by name, and one client in each language."""
 
+import time
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -13,10 +14,13 @@ from tools.builds.ticketingd_build import ticketingd_path
 SLOTS = range(3)
 NAMES = [f"node{slot}.test" for slot in SLOTS]
 PORTS = [5225 + slot for slot in SLOTS]
-URL = "ticketing://" + ",".join(f"{name}:{port}" for name, port in zip(NAMES, PORTS, strict=True))
 SECRET = "the-secret-of-both-clusters"
-# The JVM's own cache would hide the name server for 30 s.
-_NO_CACHE = {"JAVA_TOOL_OPTIONS": "-Dsun.net.inetaddr.ttl=0 -Dsun.net.inetaddr.negative.ttl=0"}
+_JVM_CACHE_S = 30
+
+
+def _url(first: int) -> str:
+    slots = [*SLOTS[first:], *SLOTS[:first]]
+    return "ticketing://" + ",".join(f"{NAMES[slot]}:{PORTS[slot]}" for slot in slots)
 
 
 def records_in(subnet: str) -> dict[str, str]:
@@ -66,14 +70,25 @@ class Clients:
         self._languages = list(languages)
         self.adapters = {}
 
-    def open(self, **options: object) -> None:
+    def open(self, leader: int = 0, **options: object) -> None:
+        """Open the clients. Java's URL begins with the node `leader`.
+
+        The JVM caches each name that the client dials, and that would hide the name server. If the
+        leader comes first, its name is the only one.
+        """
         for language in self._languages:
             if language.name not in self.adapters:
-                self.adapters[language.name] = language.start(_NO_CACHE)[0]
-            fields = {"api": language.apis[0], "url": URL.encode(), "secret": SECRET.encode()}
+                self.adapters[language.name] = language.start()[0]
+            url = _url(leader if language.name == "java" else 0)
+            fields = {"api": language.apis[0], "url": url.encode(), "secret": SECRET.encode()}
             fields |= {"key_prefix": f"{language.name}/".encode(), **options}
             answer = self.adapters[language.name].ask("open", fields)
             assert answer.status == "ok", f"{language.name}: {answer.text()}"
+
+    def outlast_caches(self) -> None:
+        """Wait until no runtime has a cached answer. Only the JVM keeps any."""
+        if "java" in self.adapters:
+            time.sleep(_JVM_CACHE_S)
 
     def expect(self, verb: str, name: str = "", **fields: object) -> None:
         """Give the command to each client in turn, and expect each to succeed."""

@@ -45,9 +45,9 @@ def clients(dns):
         yield adapters
 
 
-def open_and_settle(clients, dns, **options):
+def open_and_settle(cluster, clients, dns, **options):
     """Open the clients, and wait for the look-ups that they make after a second."""
-    clients.open(**options)
+    clients.open(cluster.leader(), **options)
     time.sleep(1)
     eventually(lambda: all(dns.asked.count(name) >= len(clients.adapters) for name in NAMES))
 
@@ -68,7 +68,7 @@ def test_a_default_lease_outlasts_the_leader_and_its_name_server(
         if state.startswith("first"):
             resolv_conf.write_text("nameserver 127.0.0.2\nnameserver 127.0.0.3\n")
         cluster.start()
-        open_and_settle(clients, dns)
+        open_and_settle(cluster, clients, dns)
         clients.expect("acquire", "held", key=b"held", auto_extend=1)
         dns.state = state.split()[-1]
         cut_power(cluster, dns)
@@ -79,11 +79,25 @@ def test_a_default_lease_outlasts_the_leader_and_its_name_server(
 @pytest.mark.parametrize("state", ["silent", "refusing"])
 def test_a_lease_of_five_seconds_outlasts_a_killed_leader(cluster, clients, dns, state):
     cluster.start()
-    open_and_settle(clients, dns)
+    open_and_settle(cluster, clients, dns)
     clients.expect("acquire", "held", key=b"held", lease_ms=5000, auto_extend=1)
     dns.state = state
     cluster.nodes[cluster.leader()].kill()
     time.sleep(5)
+    clients.expect("extend", ticket="held")
+
+
+def test_a_default_lease_outlasts_a_restart_at_new_addresses(cluster, clients, dns):
+    """REQ-NAMES-REFRESH: no attempt gets a background look-up's answer from the JVM's cache."""
+    cluster.start(records_in(OLD).values())
+    open_and_settle(cluster, clients, dns)
+    clients.expect("acquire", "held", key=b"held", auto_extend=1)
+    dialled = cluster.leader()
+    cluster.close()
+    dns.records = records_in(NEW)
+    cluster.start(records_in(NEW).values())
+    cluster.nodes[dialled].kill()  # The JVM still has its old address, so another node must lead.
+    clients.at_once("acquire", key=b"next", wait_ms=15_000)
     clients.expect("extend", ticket="held")
 
 
@@ -98,7 +112,8 @@ def move_and_slow_down(dns):
 def test_a_short_call_finds_a_moved_cluster_with_slow_look_ups(cluster, clients, dns, call):
     """REQ-NAMES-LATE: tooz gives its try one second too."""
     cluster.start()
-    open_and_settle(clients, dns, reply_timeout_ms=1000)
+    open_and_settle(cluster, clients, dns, reply_timeout_ms=1000)
+    clients.outlast_caches()
     move_and_slow_down(dns)
     clients.at_once("acquire", key=b"next", **call)
 
@@ -106,7 +121,8 @@ def test_a_short_call_finds_a_moved_cluster_with_slow_look_ups(cluster, clients,
 def test_close_releases_at_a_moved_cluster_with_slow_look_ups(cluster, clients, dns):
     """REQ-NAMES-LATE REQ-SHUT-OFFLINE"""
     cluster.start()
-    open_and_settle(clients, dns)
+    open_and_settle(cluster, clients, dns)
+    clients.outlast_caches()
     clients.expect("acquire", key=b"held")
     move_and_slow_down(dns)
     clients.at_once("close")
@@ -118,7 +134,8 @@ def test_no_waiter_is_served_by_another_cluster_at_the_kept_addresses(
 ):
     """REQ-NAMES-STRANGER REQ-SERVICE-MOVE"""
     cluster.start(records_in(OLD).values())
-    open_and_settle(clients, dns)
+    open_and_settle(cluster, clients, dns)
+    clients.outlast_caches()  # The client can't tell a cached answer from a fresh one.
     dns.state = "refusing"
     cluster.close()
     clients.expect("acquire", "waiter", key=b"next", detach=1)
@@ -151,7 +168,7 @@ def test_a_short_program_looks_up_only_what_it_dials(cluster, dns):
 def test_close_waits_for_no_look_up(cluster, clients, dns):
     """REQ-SHUT-ENDS: each look-up would take 10 s."""
     cluster.start()
-    open_and_settle(clients, dns)
+    open_and_settle(cluster, clients, dns)
     dns.state = "silent"
     dns.asked.clear()
     cluster.close()
