@@ -443,13 +443,14 @@ public final class ClientBuilder {
         return new PemFiles(authority, certificate, key != null ? key : certificate, log);
     }
 
-    private Settings settings(Urls.Target target) {
+    Settings settings(Urls.Target target) {
         SecureRandom random = new SecureRandom();
         byte[] drawn = new byte[SEED_BYTES];
         random.nextBytes(drawn);
         return new Settings(
                 target.endpoints(),
                 clientId != null ? clientId : random.nextLong(),
+                clientId == null,
                 seed != null ? seed : drawn,
                 labels != null ? labels : Labels.of(nameOrDefault(), VERSION),
                 secret != null

@@ -52,6 +52,14 @@ class SettingsTest {
         assertSays("brackets", fails(Kind.INVALID_ARGUMENT, () -> Urls.parse("ticketing://::1")));
     }
 
+    /** REQ-BYTES-COPIES */
+    @Test
+    void onlyAnIdThatTheProgramDidNotGiveCountsAsRandom() {
+        Urls.Target target = Urls.parse("ticketing://127.0.0.1");
+        assertTrue(builder(Map.of()).settings(target).hasRandomId());
+        assertFalse(builder(Map.of()).clientId(0).settings(target).hasRandomId());
+    }
+
     /** REQ-URL-SECRET REQ-URL-EMPTY REQ-ERROR-NOSECRET */
     @Test
     void theSecretComesFromTheOptionTheVariableOrTheFile() throws Exception {

@@ -79,9 +79,9 @@ final class Handshake {
     byte[] hello() {
         Settings settings = core.settings;
         int version = greeting.commonVersion();
-        int number = core.takeHelloNumber();
-        nonce = Proofs.clientNonce(settings.seed(), number);
-        byte[] identity = Proofs.identity(version, settings.clientId(), number, nonce);
+        Identity.Sender sender = core.identity.nextHello(greeting);
+        nonce = Proofs.clientNonce(settings.seed(), sender.connection());
+        byte[] identity = Proofs.identity(version, sender.clientId(), sender.connection(), nonce);
         return Proofs.hello(secret, received, identity, settings.labels().forVersion(version));
     }
 

@@ -5,6 +5,7 @@ import java.util.List;
 /**
  * The core's configuration. All values have already been validated.
  *
+ * @param hasRandomId whether the library chose the client id, which the first greeting then changes
  * @param secretSource where the secret comes from, as an error says it
  * @param fingerprint the required cluster fingerprint, or null to accept any cluster
  * @param observed whether an event hook is set
@@ -12,6 +13,7 @@ import java.util.List;
 public record Settings(
         List<Endpoint> endpoints,
         long clientId,
+        boolean hasRandomId,
         byte[] seed,
         Labels labels,
         String secretSource,

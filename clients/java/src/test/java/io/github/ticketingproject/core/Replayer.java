@@ -78,6 +78,7 @@ final class Replayer {
                 new Settings(
                         endpoints,
                         /* clientId= */ 42,
+                        /* hasRandomId= */ false,
                         /* seed= */ "x".repeat(16).getBytes(US_ASCII),
                         Labels.given("lockstep"),
                         /* secretSource= */ "",

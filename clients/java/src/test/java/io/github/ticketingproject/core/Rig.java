@@ -18,6 +18,7 @@ import java.util.function.Consumer;
 /** Runs a core with a scripted server and a clock that the test controls. */
 final class Rig implements Effects {
     static final long MS = 1_000_000;
+    static final long CLIENT_ID = 0x0123_4567_89AB_CDEFL;
     private static final byte[] SECRET = "s3cret".getBytes(StandardCharsets.US_ASCII);
 
     final Core core;
@@ -33,6 +34,9 @@ final class Rig implements Effects {
 
     /** The slot in the next greeting. 255 stands for a standalone server. */
     int slot = 255;
+
+    /** The last eight bytes of the next greeting. */
+    long nonceEnd;
 
     byte[] hello;
 
@@ -62,13 +66,18 @@ final class Rig implements Effects {
     }
 
     Rig(String host, long connectForMs) {
+        this(host, connectForMs, false);
+    }
+
+    Rig(String host, long connectForMs, boolean hasRandomId) {
         this.host = host;
         Endpoint endpoint = new Endpoint(host, 1, null);
         core =
                 new Core(
                         new Settings(
                                 List.of(endpoint),
-                                1,
+                                CLIENT_ID,
+                                hasRandomId,
                                 new byte[16],
                                 Labels.given("é t"),
                                 "the test",
@@ -128,6 +137,8 @@ final class Rig implements Effects {
                 ByteBuffer.allocate(26)
                         .put("TICKET".getBytes(StandardCharsets.US_ASCII))
                         .put(new byte[] {4, (byte) maxVersion, mode, (byte) slot})
+                        .putLong(-1)
+                        .putLong(nonceEnd)
                         .array();
         core.receive(serial, greeting, greeting.length, nowNs);
         return greeting;
