@@ -23,12 +23,17 @@ class StallTest {
 
     /** Stops the client as the driver sees it: the timer is due within a second, and comes late. */
     private void stall(long ms) {
+        freeze(ms);
+        rig.pass(0);
+    }
+
+    /** Like {@link #stall}, but the timer has yet to run. */
+    private void freeze(long ms) {
         long armedNs = Math.min(rig.core.nextNs(), rig.nowNs + 1_000 * MS);
         rig.nowNs += ms * MS;
         if (rig.nowNs > armedNs) {
             rig.core.stalled(rig.nowNs - armedNs, rig.nowNs);
         }
-        rig.pass(0);
     }
 
     /** REQ-HOST-STALL */
@@ -63,6 +68,31 @@ class StallTest {
             Request request = rig.core.acquire(List.of(Key.of("k")), terms, call, rig.nowNs);
             rig.sent();
             stall(20_000);
+            rig.reply('A', request.id, 7L, 0);
+            assertNotNull(call.ticket);
+        }
+    }
+
+    /** REQ-HOST-STALL REQ-ALIVE-DEAD: the connection has died without a sign meanwhile. */
+    @Test
+    void theFirstTryAfterAThawSucceedsOnANewConnection() {
+        for (boolean isTimerFirst : List.of(true, false)) {
+            rig = new Rig();
+            freeze(60_000);
+            if (isTimerFirst) {
+                rig.pass(0);
+            }
+            Outcome call = new Outcome();
+            Terms terms = Terms.NONE.withWaitMs(0L);
+            Request request = rig.core.acquire(List.of(Key.of("k")), terms, call, rig.nowNs);
+            List<String> first = rig.sent();
+            assertEquals(1, first.size());
+            for (int ms = 0; ms < 5_000 && rig.attempts().size() < 2; ms += 100) {
+                rig.run(100);
+            }
+            assertEquals(2, rig.attempts().size());
+            rig.welcome();
+            assertEquals(first, rig.sent());
             rig.reply('A', request.id, 7L, 0);
             assertNotNull(call.ticket);
         }
