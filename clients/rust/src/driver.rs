@@ -19,6 +19,7 @@ use crate::pump::Pump;
 use crate::testing::FakeServer;
 use crate::transport::{connection_error, describe_io_error, Transport};
 use exit::RuntimeGuard;
+use std::collections::BTreeMap;
 use std::future::{poll_fn, Future};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::{Arc, Mutex};
@@ -75,6 +76,8 @@ pub(crate) struct Inner {
     runtime: Option<Handle>,
     /// The client's own connection, and a scout's.
     connections: Vec<Connection>,
+    /// The names whose look-up the core still waits for, each with the running time at its start.
+    look_ups: BTreeMap<String, i64>,
     /// Whether `runtime` is the client's own, and not the program's.
     pub(crate) has_own_thread: bool,
     timer: Timer,
@@ -87,6 +90,8 @@ struct Connection {
     waker: Option<Waker>,
     /// A scout's hello, until the I/O task takes it.
     hello: Vec<u8>,
+    /// Whether the I/O task has taken frames from the core, and has not yet come back for more.
+    is_writing: bool,
     abort: AbortHandle,
 }
 
@@ -161,6 +166,7 @@ impl Driver {
             fake_server: None,
             runtime,
             connections: Vec::new(),
+            look_ups: BTreeMap::new(),
             has_own_thread: false,
             timer: Timer::new(),
             is_closed: false,
@@ -348,6 +354,7 @@ impl Driver {
             serial,
             waker: None,
             hello: Vec::new(),
+            is_writing: false,
             abort: task.abort_handle(),
         }
     }
@@ -403,6 +410,7 @@ impl Driver {
             return false;
         };
         connection.waker = Some(waker.clone());
+        connection.is_writing = false;
         output.append(&mut connection.hello);
         if serial == inner.core.serial() && inner.core.has_output() {
             let now_ns = now_ns();
@@ -410,6 +418,9 @@ impl Driver {
                 return true;
             }
             inner.core.append_output(output, now_ns);
+            if let Some(connection) = inner.connection_of(serial) {
+                connection.is_writing = !output.is_empty();
+            }
             let timer = inner.timer_to_wake();
             drop(inner);
             timer.into_iter().for_each(Waker::wake);
@@ -427,6 +438,14 @@ impl Driver {
 }
 
 impl Inner {
+    fn has_unwritten_output(&self) -> bool {
+        self.core.has_output()
+            || self
+                .connections
+                .iter()
+                .any(|connection| connection.is_writing)
+    }
+
     fn connection_of(&mut self, serial: u64) -> Option<&mut Connection> {
         self.connections
             .iter_mut()

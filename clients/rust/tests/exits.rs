@@ -149,6 +149,49 @@ fn a_static_blocking_client_releases_only_dropped_tickets_at_exit() {
     );
 }
 
+thread_local! {
+    /// Tickets that end after the client's exit hook, if they are set before any ticket is dropped.
+    static KEPT: RefCell<Vec<blocking::Ticket>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Acquires keys with a client that is never dropped, like one in a `static`.
+fn acquire_many(url: &str, count: u32) -> Vec<blocking::Ticket> {
+    let client = Box::leak(Box::new(blocking::Client::connect(url).unwrap()));
+    let acquire = |number| client.acquire(key(number)).lease(HOUR).wait().unwrap();
+    (0..count).map(acquire).collect()
+}
+
+/// REQ-SHUT-EXIT: the answers take more than a second in all.
+#[test]
+fn a_thread_that_ends_waits_for_each_answer_of_a_slow_server() {
+    expect_tickets_after_exit(
+        0.0,
+        "a_thread_that_ends_waits_for_each_answer_of_a_slow_server",
+        |url| {
+            let mut tickets = acquire_many(&slow_relay(&url), 14);
+            let dropped = tickets.pop();
+            KEPT.set(tickets);
+            drop(dropped);
+        },
+    );
+}
+
+/// REQ-SHUT-EXIT
+#[test]
+fn a_thread_that_has_waited_for_a_dead_server_still_writes_its_other_releases() {
+    expect_tickets_after_exit(
+        0.0,
+        "a_thread_that_has_waited_for_a_dead_server_still_writes_its_other_releases",
+        |url| {
+            KEPT.set(acquire_many(&url, 1));
+            let dead = Server::start();
+            let dropped = acquire_many(&dead.url, 1);
+            drop(dead);
+            drop(dropped);
+        },
+    );
+}
+
 /// REQ-SHUT-EXIT: with the server gone, the release can only use up its second.
 #[test]
 fn a_thread_that_dropped_a_ticket_waits_a_second_when_it_ends() {
@@ -168,7 +211,6 @@ fn a_thread_that_dropped_a_ticket_waits_a_second_when_it_ends() {
 /// REQ-SHUT-EXIT: a wait for each ticket would take a minute.
 #[test]
 fn a_thread_that_ends_waits_only_once_for_a_dead_server() {
-    thread_local!(static KEPT: RefCell<Vec<blocking::Ticket>> = const { RefCell::new(Vec::new()) });
     let mut server = Server::start();
     let client = blocking::Client::connect(&server.url).unwrap();
     let acquire = |number| client.acquire(key(number)).lease(HOUR).wait().unwrap();

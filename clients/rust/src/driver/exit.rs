@@ -8,6 +8,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(CLIENT_CLOSE_TIMEOUT_MS as u64);
+/// How long a write may take once a thread has stopped waiting for answers.
+const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Ends the client if its runtime shuts down first.
 pub(super) struct RuntimeGuard(pub(super) Arc<Driver>);
@@ -34,15 +36,35 @@ struct Dropped {
 
 thread_local! {
     static DROPPED: RefCell<Dropped> = RefCell::new(Dropped { process: std::process::id(), clients: Vec::new() });
-    /// How much longer this thread may wait as it ends. It has no destructor, so it outlives `DROPPED`.
-    static WAIT_LEFT: Cell<Duration> = const { Cell::new(CLOSE_TIMEOUT) };
+    // These two have no destructor, so they outlive `DROPPED`.
+    static ANSWER_WAIT: Cell<Duration> = const { Cell::new(CLOSE_TIMEOUT) };
+    static WRITE_WAIT: Cell<Duration> = const { Cell::new(WRITE_TIMEOUT) };
 }
 
-/// Waits for the releases of a thread that is ending. All these waits share one time limit.
+/// Waits for the releases of a thread that is ending. Only an answer proves delivery, because the
+/// kernel may drop unsent bytes at an exit. Each kind of wait runs out at most once for a thread.
 fn wait_at_thread_end(driver: &Arc<Driver>, id: u64) {
-    let deadline = Instant::now() + WAIT_LEFT.get();
-    driver.wait_for_releases(id, deadline);
-    WAIT_LEFT.set(deadline.saturating_duration_since(Instant::now()));
+    if driver.wait_for_releases(id, Instant::now() + ANSWER_WAIT.get()) {
+        return;
+    }
+    ANSWER_WAIT.set(Duration::ZERO);
+    let is_written = || driver.enter(|inner, _| !inner.has_unwritten_output());
+    if !poll_until(Instant::now() + WRITE_WAIT.get(), is_written) {
+        WRITE_WAIT.set(Duration::ZERO);
+    }
+}
+
+/// Returns whether the condition became true before the deadline.
+fn poll_until(deadline: Instant, is_done: impl Fn() -> bool) -> bool {
+    let mut pause = Duration::from_micros(10); // A write takes far less than a millisecond.
+    while !is_done() {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        std::thread::sleep(pause);
+        pause = (2 * pause).min(Duration::from_millis(1));
+    }
+    true
 }
 
 impl Dropped {
@@ -108,13 +130,12 @@ impl Driver {
     }
 
     /// Blocks until the release and cancel requests up to `id` are answered, or until the deadline.
-    pub(crate) fn wait_for_releases(self: &Arc<Self>, id: u64, deadline: Instant) {
+    /// Returns whether they were answered.
+    pub(crate) fn wait_for_releases(self: &Arc<Self>, id: u64, deadline: Instant) -> bool {
         let is_pending = || self.enter(|inner, _| inner.core.has_pending_cleanup_up_to(id));
         if is_pending() {
             self.enter(|inner, now_ns| inner.core.reconnect_for_cleanups(now_ns));
         }
-        while is_pending() && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        poll_until(deadline, || !is_pending())
     }
 }

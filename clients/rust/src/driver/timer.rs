@@ -30,6 +30,8 @@ pub(super) struct Timer {
     expected_ns: i64,
     /// The end of the latest stall that the core was told about.
     counted_ns: i64,
+    /// The length of all stalls together.
+    pub(super) stalled_ns: i64,
     waker: Option<Waker>,
 }
 
@@ -40,6 +42,7 @@ impl Timer {
             armed_ns: NEVER,
             expected_ns: NEVER,
             counted_ns: 0,
+            stalled_ns: 0,
             waker: None,
         }
     }
@@ -55,9 +58,16 @@ impl Timer {
     /// stall must not prolong.
     pub(super) fn count_stall(&mut self, core: &mut Core, now_ns: i64) {
         if now_ns - STALL_NS > self.expected_ns {
-            core.stalled(now_ns - self.expected_ns.max(self.counted_ns));
+            let lost_ns = now_ns - self.expected_ns.max(self.counted_ns);
+            core.stalled(lost_ns);
+            self.stalled_ns += lost_ns;
             self.counted_ns = now_ns;
         }
+    }
+
+    /// Returns the time on a clock that stands still during stalls.
+    pub(super) fn running_ns(&self, now_ns: i64) -> i64 {
+        now_ns - self.stalled_ns
     }
 }
 
@@ -99,6 +109,7 @@ impl Driver {
         loop {
             let (is_due, was_blocked) = self.enter_from_task(|inner, now_ns| {
                 inner.core.on_leases(now_ns); // A loss must not wait for the yields below.
+                inner.give_up_look_ups(now_ns);
                 let was_blocked =
                     !inner.has_own_thread && now_ns - BLOCKING_STEP_NS > inner.timer.expected_ns;
                 (inner.core.deadlines.next_ns() <= now_ns, was_blocked)

@@ -1,5 +1,7 @@
 //! Tests look-ups with fake resolvers.
 
+use crate::core::requests::NS_PER_S;
+use crate::core::Command;
 use crate::resolver::Resolver;
 use crate::{Builder, Client, Kind};
 use std::error::Error as _;
@@ -110,4 +112,66 @@ fn neither_close_nor_the_end_of_a_runtime_waits_for_a_look_up() {
     drop(runtime);
     drop(open);
     assert_eq!(SERVER.answers.load(SeqCst), 0);
+}
+
+/// Returns a client that keeps trying to connect.
+fn persisting(url: &str, resolver: Resolver) -> Client {
+    let builder = builder(url, resolver).reply_timeout(10 * PATIENCE);
+    let client = builder.connect_lazy().unwrap();
+    let (driver, call) = (&client.guard().driver, Default::default());
+    driver
+        .enter(|inner, now_ns| inner.core.start(Command::Ping, &call, now_ns))
+        .unwrap();
+    client
+}
+
+/// REQ-URL-RESOLVE
+#[tokio::test]
+async fn a_look_up_that_never_ends_is_replaced_after_a_minute() {
+    static SERVER: SlowServer = SlowServer::new();
+    static LOOK_UPS: AtomicUsize = AtomicUsize::new(0);
+    let resolver = Resolver(|_| match LOOK_UPS.fetch_add(1, SeqCst) {
+        0 => SERVER.resolve(),
+        _ => Ok(vec![(Ipv4Addr::LOCALHOST, 0).into()]),
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let client = persisting(&format!("ticketing://node.test:{port}"), resolver);
+    let has_begun = async {
+        while LOOK_UPS.load(SeqCst) == 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    timeout(PATIENCE, has_begun).await.unwrap();
+    let driver = &client.guard().driver;
+    driver.enter(|inner, _| inner.timer.stalled_ns -= 60 * NS_PER_S); // A minute passes.
+    timeout(PATIENCE / 2, listener.accept())
+        .await
+        .unwrap()
+        .unwrap();
+    assert_eq!(SERVER.answers.load(SeqCst), 0);
+}
+
+/// REQ-URL-RESOLVE REQ-HOST-STALL
+#[tokio::test]
+async fn a_look_up_gets_a_minute_without_stalls_and_its_later_answer_is_dropped() {
+    static SERVER: SlowServer = SlowServer::new();
+    let client = persisting("ticketing://node.test", Resolver(|_| SERVER.resolve()));
+    let driver = &client.guard().driver;
+    let first_ns = driver.enter(|inner, now_ns| {
+        let first_ns = inner.look_ups["node.test"];
+        inner
+            .timer
+            .count_stall(&mut inner.core, now_ns + 100 * NS_PER_S);
+        let limit_ns = first_ns + inner.timer.stalled_ns + 60 * NS_PER_S;
+        inner.give_up_look_ups(limit_ns - 1);
+        assert!(limit_ns > first_ns + 160 * NS_PER_S && !inner.look_ups.is_empty());
+        inner.give_up_look_ups(limit_ns);
+        assert!(inner.look_ups.is_empty());
+        inner.core.on_time(limit_ns + 2 * NS_PER_S); // The next round begins.
+        first_ns
+    });
+    let stale = vec![(Ipv4Addr::LOCALHOST, 0).into()];
+    driver.report_look_up("node.test", first_ns, Ok(stale));
+    driver.enter(|inner, _| assert!(inner.connections.is_empty() && !inner.look_ups.is_empty()));
 }
