@@ -27,8 +27,6 @@ type silence struct {
 	returnedNs int64
 	// graceSilenceNs is the beginning of the silence in which a late timer was last allowed for.
 	graceSilenceNs int64
-	// The client could not run for stalledNs of the silence that began at stalledSilenceNs.
-	stalledSilenceNs, stalledNs int64
 }
 
 func newSilence(w welcome, nowNs int64) silence {
@@ -87,23 +85,19 @@ func (s *silence) allowForStall(nowNs int64) bool {
 	return true
 }
 
-// stalled takes time in which the client could not run out of the server's silence.
+// stalled takes time in which the client could not run out of the wait for the ping's reply.
 func (s *silence) stalled(lostNs int64) {
-	if s.stalledSilenceNs != s.receivedNs {
-		s.stalledSilenceNs, s.stalledNs = s.receivedNs, 0
-	}
-	s.stalledNs += lostNs
 	if s.pingedNs != never {
 		s.pingedNs += lostNs
 	}
 }
 
 func (s *silence) deadNs() int64 {
-	deadNs := s.receivedNs + wire.SilenceKeepalives*s.keepaliveNs
-	if s.stalledSilenceNs == s.receivedNs {
-		deadNs += s.stalledNs
+	if s.pingedNs == never {
+		return never
 	}
-	return deadNs
+	// A client that couldn't run sends its ping late, and the server still needs time to answer.
+	return max(s.receivedNs+wire.SilenceKeepalives*s.keepaliveNs, s.pingedNs+s.keepaliveNs)
 }
 
 func (s *silence) pingNs() int64 {

@@ -3,6 +3,8 @@ package ticketing
 import (
 	"testing"
 	"time"
+
+	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
 func (r *rig) stall(d time.Duration) {
@@ -29,6 +31,7 @@ func TestAStallProlongsTheReplyTimeoutOfEarlierCallsOnly(t *testing.T) {
 	_, before := r.acquire(waiting(1000, 0), "a")
 	_, queued := r.acquire(waiting(1000, 9000), "b")
 	r.stall(time.Minute)
+	r.reply("ping", frameFields{"echo": uint64(0)})
 	_, after := r.acquire(waiting(1000, 0), "c")
 	r.pass(10*time.Second - 1)
 	for _, c := range []*call{before, queued, after} {
@@ -48,8 +51,39 @@ func TestAStallEndsALeaseButNotTheConnection(t *testing.T) {
 	if ticket.state != lost {
 		t.Fatalf("ticket state = %v, want lost", ticket.state)
 	}
-	if r.pass(15*time.Second - 1); len(r.disconnects) != 0 {
+	if r.pass(5*time.Second - 1); len(r.disconnects) != 0 {
 		t.Fatal("the stall was counted as the server's silence")
+	}
+	if r.pass(1); len(r.disconnects) != 1 {
+		t.Fatal("the silent connection was kept")
+	}
+}
+
+// REQ-HOST-STALL REQ-ALIVE-DEAD
+func TestTheFirstTryAfterAThawSucceedsAlthoughTheConnectionHasDied(t *testing.T) {
+	r := readyRig(t)
+	r.stall(time.Minute)
+	request, tried := r.acquire(waiting(30_000, 0), "k")
+	r.sent()
+	if r.pass(5 * time.Second); len(r.disconnects) != 1 {
+		t.Fatal("the connection was kept for more than a keep-alive interval after the ping")
+	}
+	r.welcome(wire.RoleStandalone, "")
+	if resent := r.sent(); len(resent) != 1 || resent[0].name != "acquire" {
+		t.Fatalf("sent %v, want the acquire again", resent)
+	}
+	r.granted(request.id, 9, 0)
+	r.succeeded(tried)
+}
+
+// REQ-HOST-STALL
+func TestAStallProlongsTheWaitForThePingsReply(t *testing.T) {
+	r := readyRig(t)
+	r.pass(6 * time.Second)
+	r.expectSent("ping echo=0")
+	r.stall(time.Minute)
+	if r.pass(4*time.Second - 1); len(r.disconnects) != 0 {
+		t.Fatal("the stall was counted as the server's time to reply")
 	}
 	if r.pass(1); len(r.disconnects) != 1 {
 		t.Fatal("the silent connection was kept")

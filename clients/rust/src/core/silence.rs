@@ -35,8 +35,6 @@ pub(super) struct Silence {
     grace_until_ns: i64,
     /// The beginning of the silence for which a late timer has already been allowed for.
     grace_silence_ns: Option<i64>,
-    /// The beginning of a silence, and for how much of it the client could not run.
-    stall: (i64, i64),
 }
 
 impl Silence {
@@ -61,19 +59,9 @@ impl Silence {
         self.is_leader && before.is_none()
     }
 
-    /// Takes time in which the client could not run out of the server's silence.
+    /// Takes time in which the client could not run out of the wait for the ping's reply.
     pub(super) fn stalled(&mut self, lost_ns: i64) {
-        self.stall = (self.received_ns, self.stalled_ns() + lost_ns);
         self.pinged_ns = self.pinged_ns.map(|pinged_ns| pinged_ns + lost_ns);
-    }
-
-    fn stalled_ns(&self) -> i64 {
-        let (since_ns, lost_ns) = self.stall;
-        if since_ns == self.received_ns {
-            lost_ns
-        } else {
-            0
-        }
     }
 
     /// Returns when to call `poll`. Received bytes only postpone that time, so they need no timer.
@@ -134,7 +122,12 @@ impl Silence {
     }
 
     fn dead_ns(&self) -> i64 {
-        self.received_ns + self.stalled_ns() + i64::from(SILENCE_KEEPALIVES) * self.keepalive_ns
+        let silent_ns = self.received_ns + i64::from(SILENCE_KEEPALIVES) * self.keepalive_ns;
+        match self.pinged_ns {
+            // A client that couldn't run sends its ping late, and the server still needs time to answer.
+            Some(pinged_ns) => silent_ns.max(pinged_ns + self.keepalive_ns),
+            None => NEVER,
+        }
     }
 
     fn ping_ns(&self) -> i64 {

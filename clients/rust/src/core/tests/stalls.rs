@@ -33,6 +33,7 @@ fn a_stall_prolongs_the_reply_timeout_of_earlier_calls_only() {
     let before = rig.acquire("a", None, Some(WAIT_MS_TRY));
     let waiting = rig.acquire("b", None, Some(9_000));
     rig.stall(60_000);
+    rig.reply("ping", &[("echo", 0)]);
     let after = rig.acquire("c", None, Some(WAIT_MS_TRY));
     rig.pass(9_999);
     assert!(rig.outcomes.is_empty() && rig.disconnects.is_empty());
@@ -47,7 +48,38 @@ fn after_a_stall_the_client_pings_before_it_drops_a_silent_connection() {
     let mut rig = Rig::ready();
     rig.stall(60_000);
     assert_eq!(rig.written().len(), 1);
-    rig.pass(14_999);
+    rig.pass(4_999);
+    assert!(rig.disconnects.is_empty());
+    rig.pass(1);
+    assert_eq!(rig.disconnects.len(), 1);
+}
+
+/// REQ-HOST-STALL REQ-ALIVE-DEAD
+#[test]
+fn the_first_try_after_a_thaw_succeeds_although_the_connection_has_died() {
+    let mut rig = Rig::ready();
+    rig.stall(60_000);
+    let call = rig.acquire("k", None, Some(WAIT_MS_TRY));
+    let ping_and_acquire = rig.written();
+    rig.pass(5_000);
+    assert_eq!(rig.disconnects.len(), 1);
+    rig.welcome(0, b"");
+    assert_eq!(rig.written(), ping_and_acquire[1..]);
+    rig.reply(
+        "granted",
+        &[("request_id", 1), ("token", 9), ("waited_ms", 0)],
+    );
+    rig.granted(&call);
+}
+
+/// REQ-HOST-STALL
+#[test]
+fn a_stall_prolongs_the_wait_for_the_reply_to_a_ping() {
+    let mut rig = Rig::ready();
+    rig.pass(6_000);
+    assert_eq!(rig.written(), ["ping echo=0"]);
+    rig.stall(60_000);
+    rig.pass(3_999);
     assert!(rig.disconnects.is_empty());
     rig.pass(1);
     assert_eq!(rig.disconnects.len(), 1);
