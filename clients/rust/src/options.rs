@@ -299,6 +299,7 @@ impl Builder {
         let settings = Settings {
             endpoints: target.endpoints,
             client_id: self.client_id.unwrap_or(u64::from_be_bytes(id)),
+            has_random_id: self.client_id.is_none(),
             seed: self.seed.unwrap_or(seed),
             labels,
             secret,

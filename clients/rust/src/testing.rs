@@ -78,6 +78,7 @@ impl FakeClient {
         let settings = Settings {
             endpoints: Vec::new(),
             client_id: 0,
+            has_random_id: false,
             seed: [0; 16],
             labels,
             secret: Vec::new(),

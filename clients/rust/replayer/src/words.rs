@@ -51,6 +51,7 @@ pub(crate) fn settings(words: &[&str]) -> Settings {
     Settings {
         endpoints: hosts.split(',').map(endpoint).collect(),
         client_id: 42,
+        has_random_id: false,
         seed: [b'x'; 16],
         labels: Labels::explicit("lockstep".into()).expect("a valid label"),
         secret: b"secret".to_vec(),

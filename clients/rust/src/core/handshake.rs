@@ -29,6 +29,29 @@ pub(super) struct Welcomed {
     pub(super) leader: Option<Endpoint>,
 }
 
+/// What all of a client's hellos share, including its scouts'.
+#[derive(Default)]
+pub(super) struct Identity {
+    /// The first hello fixes this id.
+    client_id: u64,
+    pub(super) hellos: u32,
+}
+
+impl Identity {
+    /// Counts the hello that answers this greeting.
+    fn count_hello(&mut self, settings: &Settings, greeting: &[u8]) {
+        if self.hellos == 0 {
+            self.client_id = settings.client_id;
+            if settings.has_random_id {
+                // Copies from one snapshot have the same random numbers, but get different nonces.
+                let end = greeting.last_chunk().expect("a complete greeting");
+                self.client_id ^= u64::from_be_bytes(*end);
+            }
+        }
+        self.hellos += 1;
+    }
+}
+
 /// The client's side of one connection's handshake.
 #[derive(Default)]
 pub(super) struct Handshake {
@@ -74,20 +97,20 @@ impl Handshake {
         Ok(self.greeting)
     }
 
-    /// Returns the frame that answers the greeting. `hellos` counts all of the client's hellos.
+    /// Returns the frame that answers the greeting.
     pub(super) fn hello(
         &mut self,
         settings: &Settings,
         secret: Vec<u8>,
-        hellos: &mut u32,
+        identity: &mut Identity,
     ) -> Vec<u8> {
-        *hellos += 1;
-        self.nonce = client_nonce(&settings.seed, u64::from(*hellos));
+        identity.count_hello(settings, &self.received);
+        self.nonce = client_nonce(&settings.seed, u64::from(identity.hellos));
         self.secret = secret;
         let hello = Hello {
             version: self.version,
-            client_id: settings.client_id,
-            connection: *hellos,
+            client_id: identity.client_id,
+            connection: identity.hellos,
             client_nonce: &self.nonce,
             label: settings.labels.for_version(self.version),
         };
@@ -162,7 +185,7 @@ impl LinkContext<'_> {
             .unwrap_or(&self.settings.secret);
         let hello = link
             .handshake
-            .hello(self.settings, secret.clone(), &mut link.hellos);
+            .hello(self.settings, secret.clone(), &mut link.identity);
         link.outgoing.push(OutItem::Frame(hello));
         link.version = link.handshake.version;
         link.state = LinkState::HelloSent;

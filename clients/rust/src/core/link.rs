@@ -3,7 +3,7 @@
 
 use super::deadlines::{Alarm, Deadlines, Owner};
 use super::effects::Effect;
-use super::handshake::{Handshake, Welcomed};
+use super::handshake::{Handshake, Identity, Welcomed};
 use super::names::Names;
 use super::outbox::OutItem;
 use super::requests::NS_PER_MS;
@@ -78,7 +78,7 @@ pub(crate) struct Link {
     pub(super) serial: u64,
     /// The latest serial number, which may be a scout's.
     last_serial: u64,
-    pub(super) hellos: u32,
+    pub(super) identity: Identity,
     /// The protocol version in the latest hello.
     pub(super) version: u8,
     /// The bytes of a partially received frame.
@@ -112,7 +112,7 @@ impl Link {
             state: LinkState::Idle,
             serial: 0,
             last_serial: 0,
-            hellos: 0,
+            identity: Identity::default(),
             version: 0,
             partial_frame: Vec::new(),
             handshake: Handshake::default(),

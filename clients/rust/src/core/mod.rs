@@ -108,6 +108,8 @@ pub(crate) use calls::Command;
 pub(crate) struct Settings {
     pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) client_id: u64,
+    /// Whether the library chose `client_id`.
+    pub(crate) has_random_id: bool,
     pub(crate) seed: [u8; 16],
     pub(crate) labels: Labels,
     pub(crate) secret: Vec<u8>,

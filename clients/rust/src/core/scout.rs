@@ -127,7 +127,7 @@ impl LinkContext<'_> {
             let hello = link.scout.handshake.hello(
                 self.settings,
                 link.handshake.secret.clone(),
-                &mut link.hellos,
+                &mut link.identity,
             );
             self.effects.push(Effect::Send {
                 serial,

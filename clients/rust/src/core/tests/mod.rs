@@ -2,6 +2,7 @@
 
 mod connecting;
 mod hostile;
+mod identity;
 mod leaving;
 mod scouting;
 mod server_side;
@@ -54,7 +55,9 @@ struct Rig {
     slot: Option<u8>,
     /// The byte that the scripted server's fingerprint repeats.
     service: u8,
-    scout_hellos: usize,
+    /// The client id that the scripted server expects.
+    client_id: u64,
+    scout_hellos: Vec<String>,
     connects: Vec<(u64, Endpoint)>,
     /// The address of the latest attempt, if its name was resolved.
     address: Option<std::net::SocketAddr>,
@@ -77,6 +80,7 @@ impl Rig {
         let settings = Settings {
             endpoints,
             client_id: 42,
+            has_random_id: false,
             seed: *b"0123456789abcdef",
             labels: Labels::from_name("test"),
             secret: SECRET.to_vec(),
@@ -95,7 +99,8 @@ impl Rig {
             version: 5,
             slot: None,
             service: 0,
-            scout_hellos: 0,
+            client_id: 42,
+            scout_hellos: Vec::new(),
             connects: Vec::new(),
             address: None,
             disconnects: Vec::new(),
@@ -137,7 +142,7 @@ impl Rig {
                     self.connects.push((serial, attempt.endpoint));
                 }
                 Effect::Disconnect { serial } => self.disconnects.push(serial),
-                Effect::Send { .. } => self.scout_hellos += 1,
+                Effect::Send { data, .. } => self.scout_hellos.push(describe_request(&data)),
                 Effect::Lost(..) | Effect::LookUp { .. } => {}
                 Effect::Notify(event) => self.events.push(event.kind()),
                 Effect::Log(_, text) => self.logs.push(text),
@@ -195,8 +200,9 @@ impl Rig {
             let hello = self.written();
             assert!(
                 hello[0].starts_with(&format!(
-                    "hello version={} client_id=42",
-                    self.version.min(5)
+                    "hello version={} client_id={}",
+                    self.version.min(5),
+                    self.client_id
                 )),
                 "{hello:?}"
             );
@@ -207,7 +213,10 @@ impl Rig {
             fingerprint: &[self.service; 32],
             leader,
         };
-        let nonce = client_nonce(&self.core.settings.seed, u64::from(self.core.link.hellos));
+        let nonce = client_nonce(
+            &self.core.settings.seed,
+            u64::from(self.core.link.identity.hellos),
+        );
         let proof = welcome.proof(SECRET, &greeting, &nonce);
         let fields = [("role", u64::from(role)), ("keepalive_s", 5)];
         let tail = [welcome.fingerprint, &proof, leader].concat();

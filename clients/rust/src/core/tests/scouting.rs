@@ -70,10 +70,10 @@ fn a_scout_tries_the_addresses_of_the_only_name_and_ends_when_the_leader_speaks(
     rig.enter(|core, now| core.resolved("a", &addresses, now));
     rig.greet();
     let second = "127.0.0.2:5225".parse().ok();
-    assert_eq!((rig.scout_hellos, rig.address), (0, second));
+    assert_eq!((rig.scout_hellos.len(), rig.address), (0, second));
     rig.slot = Some(1);
     rig.greet();
-    assert_eq!(rig.scout_hellos, 1);
+    assert_eq!(rig.scout_hellos.len(), 1);
     let pong = reply_frame("ping", &[("echo", 0)], b"");
     rig.enter(|core, now| core.receive(1, &pong, now));
     rig.pass(4_999);
@@ -87,6 +87,8 @@ fn a_scout_tries_the_addresses_of_the_only_name_and_ends_when_the_leader_speaks(
 #[test]
 fn a_late_timer_postpones_the_silence_check_only_once() {
     let mut rig = waiting(&["a", "b"]);
+    rig.pass(625);
+    assert_eq!(rig.written(), ["ping echo=0"]);
     for disconnects in [0, 1] {
         rig.now += 20 * NS_PER_S;
         rig.enter(Core::on_time);
