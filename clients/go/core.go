@@ -68,6 +68,7 @@ import (
 type coreSettings struct {
 	endpoints      []endpoint
 	clientID       uint64
+	hasRandomID    bool // Whether the library chose clientID.
 	seed           []byte
 	labels         labels
 	secret         string
@@ -93,6 +94,8 @@ type core struct {
 	// The link and its scout share the numbers of connections and hellos.
 	serials uint64
 	hellos  uint32
+	// clientID is the id in every hello. The first hello fixes it.
+	clientID uint64
 	// stalledNs is the total time in which the client could not run.
 	stalledNs int64
 

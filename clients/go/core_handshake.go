@@ -2,6 +2,7 @@ package ticketing
 
 import (
 	"bytes"
+	"encoding/binary"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
@@ -50,15 +51,37 @@ func (h *handshake) readGreeting(data []byte) (rest []byte, err error) {
 }
 
 // hello returns the frame that answers the greeting, with the client's next connection number.
-func (h *handshake) hello(c *core, secret string) []byte {
+func (h *handshake) hello(c *core, secret string) ([]byte, error) {
+	h.secret = secret
+	// This is checked for each connection, because the secret file may change, and because Go can
+	// enforce its FIPS mode in one goroutine but not in another.
+	if err := wire.CheckMacKey([]byte(secret)); err != nil {
+		return nil, newError(KindAuth, "the secret has %d bytes: under GODEBUG=fips140=only, it must have at least 14 (%v; %s)",
+			len(secret), err, h.secretAdvice(c)).from(err)
+	}
+	if c.hellos == 0 {
+		c.clientID = c.settings.clientID
+		if c.settings.hasRandomID {
+			// Copies from one snapshot have the same random numbers, but get different nonces.
+			c.clientID ^= binary.BigEndian.Uint64(h.received[wire.GreetingBytes-8:])
+		}
+	}
 	c.hellos++
-	h.secret, h.nonce = secret, wire.ClientNonce(c.settings.seed, uint64(c.hellos))
+	h.nonce = wire.ClientNonce(c.settings.seed, uint64(c.hellos))
 	version := h.greeting.Version()
 	hello := wire.Hello{
-		Version: version, ClientID: c.settings.clientID, Connection: c.hellos,
+		Version: version, ClientID: c.clientID, Connection: c.hellos,
 		Nonce: h.nonce, Label: []byte(c.settings.labels.of(version)),
 	}
-	return hello.Frame([]byte(secret), h.received)
+	return hello.Frame([]byte(secret), h.received), nil
+}
+
+// secretAdvice tells the reader of an error where to change the secret.
+func (h *handshake) secretAdvice(c *core) string {
+	if h.secret == "" {
+		return "no secret is set: use option Secret, TICKETING_SECRET or TICKETING_SECRET_FILE"
+	}
+	return "the secret came from " + c.settings.secretSource
 }
 
 // checkWelcome authenticates the server, which must have the pinned fingerprint unless that is nil.
@@ -93,8 +116,12 @@ func (l *link) readGreeting(data []byte, nowNs int64) (rest []byte, err error) {
 	if l.fallsBack {
 		secret = *l.servedSecret
 	}
+	hello, err := l.handshake.hello(l.core, secret)
+	if err != nil {
+		return nil, err
+	}
 	l.version = l.handshake.greeting.Version()
-	l.outgoing = append(l.outgoing, outItem{frame: l.handshake.hello(l.core, secret)})
+	l.outgoing = append(l.outgoing, outItem{frame: hello})
 	l.state = helloSent
 	l.core.deadlines.set(&l.alarm, l, nowNs+wire.ClientHandshakeTimeoutMs*nsPerMs)
 	return rest, nil
@@ -197,11 +224,7 @@ func (l *link) readError(reply *wire.Reply, nowNs int64) (linkEvent, error) {
 		kind = Kind(row.Kind)
 	}
 	if reply.Code == wire.ErrorAuthFailed {
-		advice := "the secret came from " + l.core.settings.secretSource
-		if l.handshake.secret == "" {
-			advice = "no secret is set: use option Secret, TICKETING_SECRET or TICKETING_SECRET_FILE"
-		}
-		text += " (" + advice + ")"
+		text += " (" + l.handshake.secretAdvice(l.core) + ")"
 	}
 	return l.closeWithError(newError(kind, "%s", text), nowNs), nil
 }

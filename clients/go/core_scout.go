@@ -109,7 +109,11 @@ func (s *scout) readWelcome(data []byte, nowNs int64) (w *welcome, err error) {
 		if greeting.Mode != wire.ModeCluster || greeting.Slot == s.suspect.slot {
 			return nil, protocolError("not another node")
 		}
-		s.core.emit(sendHello{s.handshake.hello(s.core, s.suspect.secret)})
+		hello, err := s.handshake.hello(s.core, s.suspect.secret)
+		if err != nil {
+			return nil, err
+		}
+		s.core.emit(sendHello{hello})
 		s.setTimeout(wire.ClientHandshakeTimeoutMs, nowNs)
 	}
 	s.reader.Add(data)

@@ -11,8 +11,8 @@ import (
 
 // suspectingRig returns a client whose leader, in slot 0 with a keep-alive of 2 s, has just been
 // sent an early ping. The URL is a name for three nodes.
-func suspectingRig(t *testing.T) *rig {
-	r := newRig(t, func(s *coreSettings) { s.endpoints = []endpoint{{host: "nodes", port: 1}} })
+func suspectingRig(t *testing.T, changes ...func(*coreSettings)) *rig {
+	r := newRig(t, append(changes, func(s *coreSettings) { s.endpoints = []endpoint{{host: "nodes", port: 1}} })...)
 	r.resolved("10.0.0.1")
 	r.greetAs(wire.ModeCluster, 0)
 	r.hello = r.sent()[0].fields

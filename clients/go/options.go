@@ -370,6 +370,7 @@ func (o *dialOptions) coreSettings(to target, found *credentials) *coreSettings 
 	var id [8]byte
 	rand.Read(id[:])
 	settings.clientID = binary.BigEndian.Uint64(id[:])
+	settings.hasRandomID = o.clientID == nil
 	if o.clientID != nil {
 		settings.clientID = *o.clientID
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 )
 
 // Greeting is the first message that a server sends.
@@ -48,6 +49,18 @@ func ClientNonce(seed []byte, connection uint64) []byte {
 	hashed := append([]byte(NonceContext), seed...)
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(hashed, connection))
 	return sum[:ClientNonceBytes]
+}
+
+// CheckMacKey returns an error if Go refuses the secret as the key of a MAC, as it refuses short keys
+// under GODEBUG=fips140=only. Go reports that with a panic, and before 1.26 it can't be asked first.
+func CheckMacKey(secret []byte) (err error) {
+	defer func() {
+		if refusal := recover(); refusal != nil {
+			err = fmt.Errorf("%v", refusal)
+		}
+	}()
+	hmac.New(sha256.New, secret)
+	return nil
 }
 
 // Hello holds the fields that identify a client during the handshake.
