@@ -35,6 +35,7 @@ final class PemFiles {
             Pattern.compile(
                     "-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", Pattern.DOTALL);
     private static final int MEBIBYTES_MAX = 64;
+    private static final String STORE_TYPE = "PKCS12";
     private static final char[] NO_PASSWORD = {};
 
     private final SettingFile authority;
@@ -101,7 +102,7 @@ final class PemFiles {
             return null;
         }
         try {
-            KeyStore store = emptyStore();
+            KeyStore store = emptyStore(STORE_TYPE);
             for (Certificate one : certificates(authority, authority.read())) {
                 store.setCertificateEntry(String.valueOf(store.size()), one);
             }
@@ -125,11 +126,9 @@ final class PemFiles {
             throw key.unusable("it does not match the certificate", null);
         }
         try {
-            KeyStore store = emptyStore();
-            store.setKeyEntry("key", own, NO_PASSWORD, chain);
             KeyManagerFactory factory =
                     KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-            factory.init(store, NO_PASSWORD);
+            factory.init(keyStore(own, chain), NO_PASSWORD);
             return factory.getKeyManagers();
         } catch (IOException | GeneralSecurityException e) {
             throw certificate.unusable(e.getMessage(), e);
@@ -158,8 +157,34 @@ final class PemFiles {
         }
     }
 
-    private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
-        KeyStore store = KeyStore.getInstance("PKCS12");
+    /**
+     * With Bouncy Castle in approved mode, PKCS12 has no algorithm to protect a key. The default
+     * type is only the second choice, because it may stand for a hardware token or a system's
+     * store.
+     */
+    private static KeyStore keyStore(PrivateKey own, Certificate[] chain)
+            throws IOException, GeneralSecurityException {
+        try {
+            return keyStore(STORE_TYPE, own, chain);
+        } catch (GeneralSecurityException first) {
+            try {
+                return keyStore(KeyStore.getDefaultType(), own, chain);
+            } catch (IOException | GeneralSecurityException second) {
+                first.addSuppressed(second);
+                throw first;
+            }
+        }
+    }
+
+    private static KeyStore keyStore(String type, PrivateKey own, Certificate[] chain)
+            throws IOException, GeneralSecurityException {
+        KeyStore store = emptyStore(type);
+        store.setKeyEntry("key", own, NO_PASSWORD, chain);
+        return store;
+    }
+
+    private static KeyStore emptyStore(String type) throws IOException, GeneralSecurityException {
+        KeyStore store = KeyStore.getInstance(type);
         store.load(null, null);
         return store;
     }

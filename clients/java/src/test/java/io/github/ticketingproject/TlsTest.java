@@ -1,5 +1,6 @@
 package io.github.ticketingproject;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -9,6 +10,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.Key;
 import java.security.KeyStore;
+import java.security.Security;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
@@ -63,6 +65,31 @@ class TlsTest {
             theLastGoodKeyIsKept(server);
             aPipeIsReadOnce(server);
             aNameWithAnUnderscoreIsVerified(server);
+            theDefaultKeyStoreTypeIsUsedOnlyIfPkcs12Fails(server);
+        }
+    }
+
+    /** PKCS12 lacks the algorithm that protects a key, as with Bouncy Castle in approved mode. */
+    private void theDefaultKeyStoreTypeIsUsedOnlyIfPkcs12Fails(TestServer server) {
+        ClientBuilder builder =
+                server.client()
+                        .tlsAuthority(folder.resolve("ca.pem"))
+                        .tlsCertificate(folder.resolve("client.pem"), folder.resolve("client.key"));
+        String protection = "keystore.pkcs12.keyProtectionAlgorithm";
+        String usualType = KeyStore.getDefaultType();
+        try {
+            Security.setProperty("keystore.type", "unknown");
+            assertDoesNotThrow(() -> builder.build().close());
+
+            System.setProperty(protection, "unapproved");
+            TicketingException error = ClientTest.fails(Kind.INVALID_ARGUMENT, builder::build);
+            assertTrue(error.getMessage().contains("Key protection"), error.getMessage());
+
+            Security.setProperty("keystore.type", "JKS");
+            assertDoesNotThrow(() -> builder.build().close());
+        } finally {
+            System.clearProperty(protection);
+            Security.setProperty("keystore.type", usualType);
         }
     }
 
