@@ -13,14 +13,27 @@ from tools.builds import toolchains
 PAGE = "load-balancers.md"
 NODES, CLIENTS = f"{PAGE}#set-up-the-nodes", f"{PAGE}#set-up-the-clients"
 ENDS_TLS = f"{PAGE}#if-the-load-balancer-ends-tls"
+OWN_PORTS = f"{PAGE}#cloud-load-balancers-and-kubernetes-services"
 HAPROXY, NGINX = "haproxy", "nginx"
 _START = {HAPROXY: "haproxy -D -p /run/haproxy.pid -f /etc/haproxy/haproxy.cfg", NGINX: "nginx"}
+_PORTS = (5225, 5235, 5245)
+_FORWARD = """
+listen {node}
+    bind :{port}
+    mode tcp
+    timeout connect 1h
+    timeout client 1h
+    timeout server 1h
+    server node {node}:5225
+"""
 
 
 class Balanced:
     """Three nodes, whose firewalls let only the load balancer's host reach the client port."""
 
-    def __init__(self, site: Site, reader: Reader, *, ends_tls: bool = False) -> None:
+    def __init__(
+        self, site: Site, reader: Reader, *, ends_tls: bool = False, own_ports: bool = False
+    ) -> None:
         if toolchains.missing(toolchains.FULL_TOOLS):
             pytest.skip("needs HAProxy, nginx and its stream module (./nox -s toolchains -- full)")
         self._site, self._reader, self._ends_tls = site, reader, ends_tls
@@ -29,9 +42,13 @@ class Balanced:
         self.nodes = [site.add(slot) for slot in range(3)]
         self.host = site.connect()
         site.publish_names(locks=self.host)
-        for node in self.nodes:
+        lines = [reader.use(advertise)] * 3
+        if own_ports:
+            example = reader.use(reader.blocks(OWN_PORTS)[0])
+            lines = [example.replace(str(_PORTS[1]), str(port)) for port in _PORTS]
+        for node, line in zip(self.nodes, lines, strict=True):
             with (node.folder / "etc/ticketing/environment").open("a") as environment:
-                environment.write(reader.use(advertise))
+                environment.write(line)
             if ends_tls:
                 node.run(r"sed -i '/^TICKETING_TLS_\(CERT\|KEY\)=/d' /etc/ticketing/environment")
             self._shield(node)
@@ -40,6 +57,8 @@ class Balanced:
         self.host.run(
             "mount -t tmpfs none /run; mount -t tmpfs none /var/log; mkdir /var/log/nginx"
         )
+        # Debian's package has this folder, but each host starts with an empty /var/lib.
+        self.host.run("mkdir /var/lib/haproxy")
 
     def _shield(self, node: Host) -> None:
         rule = f"tcp dport 5225 ip saddr != {self.host.address} counter drop"
@@ -55,8 +74,12 @@ class Balanced:
         self.host.run("for end in pem key; do cp certs/server.$end /etc/nginx/locks.$end; done")
         return re.sub(r" +listen .*\n", self._reader.use(for_nginx), config)
 
-    def start(self, program: str, slip: tuple[str, str] = ("", "")) -> None:
-        """Start a load balancer, and give its address to the clients.
+    def _launch(self, program: str, code: int = 0) -> str:
+        command = f"{_START[program]} > start.log 2>&1 || {{ cat start.log; false; }}"
+        return self.host.run(command, code)
+
+    def start(self, program: str, slip: tuple[str, str] = ("", ""), code: int = 0) -> str:
+        """Start a load balancer, and give its address to the clients. Return its errors.
 
         `slip` is a text of the page's configuration, and what the reader writes instead.
         """
@@ -67,9 +90,16 @@ class Balanced:
             config = self._with_tls(program, config)
         (file,) = re.findall(r"`/(etc/\S+)`", self._reader.sections[section])
         (self.host.folder / file).write_text(config.replace(*slip))
-        self.host.run(f"{_START[program]} > start.log 2>&1 || {{ cat start.log; false; }}")
         (block,) = self._reader.blocks(CLIENTS)
         self._site.client_host.profile = block.splitlines()[0]
+        return self._launch(program, code)
+
+    def forward_ports(self) -> None:
+        """Imitate a cloud's load balancer: one port for each node, and a dead node is kept."""
+        pairs = zip(self.nodes, _PORTS, strict=True)
+        config = "".join(_FORWARD.format(node=node.name, port=port) for node, port in pairs)
+        (self.host.folder / "etc/haproxy/haproxy.cfg").write_text(config)
+        self._launch(HAPROXY)
 
     def stop(self) -> None:
         """Stop the load balancer."""

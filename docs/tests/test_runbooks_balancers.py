@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from alerting import Prometheus
 from balanced_clients import CLIENTS as COUNT
-from balancers import CLIENTS, ENDS_TLS, HAPROXY, NGINX, NODES, PAGE, Balanced
+from balancers import CLIENTS, ENDS_TLS, HAPROXY, NGINX, NODES, OWN_PORTS, PAGE, Balanced
 from hosts import REFERENCE, Host, Setup, Site, eventually
 from runbooks import Reader, follows, on
 
@@ -59,7 +59,12 @@ def restart(node: Host) -> None:
 
 def outlast_failovers(site: Site, reader: Reader, program: str) -> None:
     balanced = Balanced(site, reader)
+    assert "gone.example" in balanced.start(program, slip=("c.example", "gone.example"), code=1)
     balanced.start(program)
+    if program == HAPROXY:
+        process = "/proc/$(cat /run/haproxy.pid)"
+        found = balanced.host.run(f"ps -C haproxy -o ruser=,user=,group=; readlink {process}/root")
+        assert found.split() == ["haproxy", "haproxy", "haproxy", "/var/lib/haproxy"]
     serve_new_clients(site, reader, balanced)
 
     leader = site.leader()
@@ -81,6 +86,20 @@ def test_clients_behind_haproxy_outlast_failovers(site: Site, reader: Reader) ->
 @follows(PAGE, NODES, f"{PAGE}#nginx", f"{PAGE}#why-these-settings", CLIENTS)
 def test_clients_behind_nginx_outlast_failovers(site: Site, reader: Reader) -> None:
     outlast_failovers(site, reader, NGINX)
+
+
+@follows(NODES, OWN_PORTS)
+def test_with_a_port_for_each_node_leases_outlast_a_power_cut(site: Site, reader: Reader) -> None:
+    balanced = Balanced(site, reader, own_ports=True)
+    balanced.forward_ports()
+    _, check = reader.blocks(OWN_PORTS)
+    _, *rows, _ = reader.run(check, site.client_host).splitlines()
+    assert sorted("leader" in row.split() for row in rows) == [False, False, True], rows
+    site.client_host.profile = check.splitlines()[0]
+
+    leader = site.leader()
+    assert sorted(fail_over(site, lambda: leader.run(CUT_POWER))) == list(range(COUNT))
+    assert balanced.bypasses() == 0
 
 
 @pytest.mark.parametrize("program", [HAPROXY, NGINX])
