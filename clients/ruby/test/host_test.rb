@@ -31,12 +31,14 @@ module Ticketing
       end
     end
 
-    def test_events_after_a_fork_do_not_have_the_fiber_storage_of_the_first_request
+    # Returns the fiber storage that a forked worker's first event sees.
+    def storage_after_a_fork(lazy:)
       skip 'fiber storage needs Ruby 3.2' unless Fiber.respond_to?(:[])
 
+      parent = Process.pid
       IO.pipe do |reader, writer|
-        on_event = ->(_) { writer.puts(Fiber[:request]) }
-        client = Fiber.new(storage: { request: 'none' }) { connect(lazy: true, on_event:) }.resume
+        on_event = ->(_) { writer.puts(Fiber[:request]) unless Process.pid == parent }
+        client = Fiber.new(storage: { request: 'none' }) { connect(lazy:, on_event:) }.resume
         worker = fork do
           Fiber[:request] = 'first'
           client.ping
@@ -44,11 +46,15 @@ module Ticketing
         ensure
           exit!
         end
-        assert_equal("none\n", with_timeout { reader.gets })
+        with_timeout { reader.gets.chomp }
       ensure
         Process.kill(:KILL, worker) && Process.wait(worker) if worker
         client&.close
       end
+    end
+
+    def test_events_after_a_fork_do_not_have_the_fiber_storage_of_the_first_request
+      assert_equal %w[none none], [storage_after_a_fork(lazy: true), storage_after_a_fork(lazy: false)]
     end
 
     # REQ-HOST-APART

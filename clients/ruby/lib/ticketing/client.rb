@@ -17,7 +17,7 @@ module Ticketing
     # @private
     def initialize(options)
       @options = options
-      @fiber_storage = Fiber.current.storage || {} if options.lazy && Fiber.method_defined?(:storage)
+      @fiber_storage = Fiber.current.storage || {} if Fiber.method_defined?(:storage)
       @driver_lock = Mutex.new
       @exit_waits = ExitWaits.new
       @driver = new_driver
@@ -195,8 +195,8 @@ module Ticketing
       @driver
     end
 
-    # Threads inherit fiber storage. In a forked worker, a lazy client's callbacks would otherwise see
-    # the storage of the first request.
+    # Threads inherit fiber storage. In a forked worker, the client's callbacks would otherwise see the
+    # storage of the first request.
     def with_original_storage(&block)
       @fiber_storage ? Fiber.new(blocking: true, storage: @fiber_storage, &block).resume : yield
     end
@@ -251,7 +251,7 @@ module Ticketing
       driver.abandon(call)
       return unless (held = call.request&.ticket)
 
-      @exit_waits.wait(error) do |wait_ns|
+      @exit_waits.wait(held, error) do |wait_ns|
         driver.call do |core, waiting, now_ns|
           core.release_soon(held, waiting, wait_ns, now_ns)
           nil

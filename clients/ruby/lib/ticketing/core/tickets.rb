@@ -26,6 +26,8 @@ module Ticketing
     # `release` is the ticket's release request, and `release_waiters` lists the calls that are
     # waiting for it. `release_error` is set if the release fails.
     attr_accessor :release, :release_waiters, :release_error
+    # True once the server has answered the release request.
+    attr_accessor :release_answered
     # The blocks to call when the ticket is lost.
     attr_accessor :listeners
 
@@ -206,6 +208,7 @@ module Ticketing
     # Handles the reply to a release request. If the request was resent, "not held" is taken to mean
     # that an earlier attempt succeeded.
     def on_release_reply(request, released, now_ns)
+      request.ticket.release_answered = true
       return if request.settled
       return complete_release(request, nil, now_ns) if released || request.send_count > 1
 
