@@ -36,17 +36,20 @@ module Ticketing
       output = StringIO.new
       connecting = Thread.current
       lookups = 0
+      gate = Thread::Queue.new
       resolver = lambda do |*|
         raise SocketError, 'no such name' unless (lookups += 1) == 2
 
         connecting.raise(Timeout::Error)
-        Thread.stop
+        gate.pop
       end
       with_stub(Addrinfo, :getaddrinfo, resolver) do
         assert_raises(Timeout::Error) { Ticketing.connect(url, connect_for: :forever, logger: Logger.new(output)) }
       end
       TestServer.eventually('a line is logged') { !output.string.empty? }
       output.string
+    ensure
+      gate.close # A later fork would wait for the look-up.
     end
   end
 end

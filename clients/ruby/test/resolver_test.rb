@@ -33,7 +33,7 @@ module Ticketing
     end
 
     def result_of(host)
-      @resolver.look_up(host, urgent: true)
+      @resolver.look_up(host, 0, urgent: true)
       reported, result = @reports.pop
       assert_equal host, reported
       result
@@ -78,8 +78,9 @@ module Ticketing
 
     def test_a_look_up_that_is_killed_before_it_runs_is_reported
       with_resolver(proc { sleep }) do
-        Thread.handle_interrupt(Driver::DEFERRED) { @resolver.look_up('one.test', urgent: true) }
-        @resolver.instance_variable_get(:@threads).fetch('one.test').kill
+        before = Thread.list
+        Thread.handle_interrupt(Driver::DEFERRED) { @resolver.look_up('one.test', 0, urgent: true) }
+        (Thread.list - before).each(&:kill)
         assert_kind_of IOError, @reports.pop.last
       end
     end
@@ -96,9 +97,46 @@ module Ticketing
 
     def test_names_do_not_wait_for_each_other
       with_resolver(->(host, *) { host == 'one.test' ? stuck.call : LOOPBACK }) do
-        @resolver.look_up('one.test', urgent: false)
+        @resolver.look_up('one.test', 0, urgent: false)
         @began.pop
         assert_equal ['127.0.0.1'], result_of('two.test')
+      end
+    end
+
+    def test_a_look_up_fails_after_a_minute_and_its_answer_is_dropped
+      minute_ns = 60 * Core::NS_PER_S
+      with_resolver(stuck) do
+        @resolver.look_up('one.test', 0, urgent: true)
+        thread = @began.pop
+        assert_equal minute_ns, @resolver.next_ns
+        @resolver.on_time(minute_ns - 1)
+        assert_empty @reports
+        @resolver.on_time(minute_ns)
+        assert_equal 'the look-up did not end within 60 s', @reports.pop(true).last.message
+        assert_equal NEVER, @resolver.next_ns
+        @resolver.look_up('one.test', minute_ns, urgent: true)
+        @began.pop
+        @gate << true
+        thread.join
+        assert_empty @reports
+        @gate.close
+        assert_equal ['one.test', ['127.0.0.1']], @reports.pop
+      end
+    end
+
+    def test_a_client_connects_after_a_look_up_that_never_ends
+      resolvers = [stuck]
+      clock = Clock.method(:now_ns)
+      skipped_ns = 0
+      with_stub(Clock, :now_ns, -> { clock.call + skipped_ns }) do
+        with_resolver(proc { resolvers.empty? ? LOOPBACK : resolvers.pop.call }) do
+          lazy_client do |client|
+            acquiring = Thread.new { client.acquire(name) { true } }
+            @began.pop
+            skipped_ns = 60 * Core::NS_PER_S
+            assert acquiring.value
+          end
+        end
       end
     end
 
@@ -114,17 +152,19 @@ module Ticketing
       end
     end
 
-    def test_close_cancels_a_look_up_without_waiting_for_it
+    def test_close_leaves_a_look_up_to_end_by_itself
       with_stuck_client do |client, look_up|
         client.close
         assert_predicate look_up, :alive?
-        assert_predicate look_up, :pending_interrupt?
+        refute_predicate look_up, :pending_interrupt?
         @gate.close
         look_up.join
       end
     end
 
     def test_a_forked_child_does_not_wait_for_the_look_up_of_its_parent
+      skip 'since Ruby 3.4, a fork waits for look-ups, so no child inherits one' if Process.is_a?(ForkWait)
+
       with_stuck_client do |client|
         child = fork do
           with_resolver(proc { LOOPBACK }) { exit!(client.acquire(name) { true }) }

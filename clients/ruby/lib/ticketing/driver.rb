@@ -217,6 +217,7 @@ module Ticketing
     def run_once
       wait_for_events
       now_ns = Clock.now_ns
+      @resolver.on_time(now_ns)
       @inbox.pop.call(@core, now_ns) until @inbox.empty?
       run_effects
       @streams.each { |serial, stream| read(serial, stream) }
@@ -233,7 +234,7 @@ module Ticketing
       @relay.poll(now_ns)
       return unless @inbox.empty?
 
-      left_ns = [@core.next_ns, @relay.due_ns || NEVER].min - now_ns
+      left_ns = [@core.next_ns, @resolver.next_ns, @relay.due_ns || NEVER].min - now_ns
       seconds = left_ns.clamp(0, LONGEST_SLEEP_NS) / 1_000_000_000.0 if left_ns != NEVER
       seconds = EXITING_SLEEP_S if @exiting
       writers = nil
@@ -266,7 +267,7 @@ module Ticketing
       when Effects::TicketLost then effect.listeners.each { |block, _| @loss_notices.add(block, effect.reason) }
       when Effects::LogLine then @log.post(effect.level, effect.text)
       when Effects::ConnectTo then connect(*effect)
-      when Effects::LookUp then @resolver.look_up(effect.host, urgent: @core.link.awaits?(effect.host))
+      when Effects::LookUp then @resolver.look_up(effect.host, Clock.now_ns, urgent: @core.link.awaits?(effect.host))
       when Effects::Send then @streams[effect.serial].unsent = effect.data
       when Effects::Disconnect then close_connection(effect.serial)
       when Effects::CoreClosed then @closed = true

@@ -6,5 +6,6 @@ module Ticketing
                    :Endpoint, :HeldTicket, :Hook, :Link, :Log, :NEVER, :Options, :Request, :RequestTable, :Rounds, :Backoff,
                    :Settings, :Stream, :TicketTable, :Transport, :Urls, :Wire, :Attempt, :Dialer, :LossNotices,
                    :Label, :SecretFile, :Threads, :Tls, :Unwinding, :Handshake, :LongWaits, :Scout, :Service,
-                   :SettingFile, :Silence, :Welcome, :Relay, :CloseTimer, :Summary, :ExitWaits, :Names, :Resolver
+                   :SettingFile, :Silence, :Welcome, :Relay, :CloseTimer, :Summary, :ExitWaits, :Names, :Resolver,
+                   :ForkWait
 end

@@ -1,0 +1,32 @@
+# frozen_string_literal: true
+
+module Ticketing
+  # Makes `fork` wait for the look-ups of all clients while other threads can run. Since Ruby 3.4, `fork`
+  # waits for them anyway, but keeps the global lock meanwhile, which stops all renewals.
+  #
+  # The wait has no limit, because Ruby's own would take over, and not even a signal ends that one.
+  # `Process.daemon` doesn't call `_fork`, and needs no wait, because no ticket outlives it.
+  module ForkWait
+    # Makes forks wait until the current thread has ended.
+    def self.mark_look_up(urgent:)
+      Thread.current.thread_variable_set(:ticketing_look_up, urgent ? :urgent : :background)
+    end
+
+    # Returns the threads of these kinds of look-up. A finalizer may fork on one of them.
+    def self.look_ups(*kinds)
+      (Thread.list - [Thread.current]).select { |thread| kinds.include?(thread.thread_variable_get(:ticketing_look_up)) }
+    end
+
+    # A reconnecting client may always have a look-up running, so later urgent ones are not awaited.
+    def _fork
+      threads = ForkWait.look_ups(:urgent, :background)
+      until threads.empty?
+        threads.each { |thread| Threads.join(thread) }
+        threads = ForkWait.look_ups(:background)
+      end
+      super
+    end
+
+    Process.singleton_class.prepend(self) if (RUBY_VERSION.split('.').map(&:to_i) <=> [3, 4]) >= 0
+  end
+end

@@ -1,0 +1,103 @@
+# frozen_string_literal: true
+
+require_relative 'helper'
+
+module Ticketing
+  # Tests the wait before a fork with a fake resolver and a fake fork, so that it runs on every Ruby.
+  class ForkWaitTest < Minitest::Test
+    include Connecting
+    include Stubbing
+
+    # Stands in for `Process`. Its fork returns the names that are being looked up.
+    Forker = Struct.new(:running) do
+      prepend ForkWait
+
+      def _fork
+        running.keys
+      end
+    end
+
+    def setup
+      @gates = {}
+      @forker = Forker.new(@gates)
+      @resolver = Resolver.new(self) { nil }
+    end
+
+    def teardown
+      answer_all
+      ForkWait.look_ups(:urgent, :background).each(&:join)
+    end
+
+    # The resolver's transport.
+    def resolve(host)
+      @gates[host].pop
+      @gates.delete(host)
+      ['127.0.0.1']
+    end
+
+    def begin_look_up(host, urgent: false)
+      gate = @gates[host] = Thread::Queue.new
+      @resolver.look_up(host, 0, urgent:)
+      TestServer.eventually('the look-up has begun') { gate.num_waiting == 1 }
+    end
+
+    # Runs the block, and the next step whenever a fork is about to wait for a thread.
+    def with_steps(*steps, &block)
+      join = Threads.method(:join)
+      step_and_join = lambda do |thread|
+        steps.shift&.call if thread.status == 'sleep'
+        join.call(thread)
+      end
+      with_stub(Threads, :join, step_and_join) { with_timeout(&block) }
+    end
+
+    def answer_all
+      @gates.values.each(&:close)
+    end
+
+    def test_only_a_ruby_whose_fork_waits_gets_the_hook
+      assert_equal Gem::Version.new(RUBY_VERSION) >= Gem::Version.new('3.4'), Process.is_a?(ForkWait)
+    end
+
+    def test_a_fork_waits_for_running_look_ups
+      begin_look_up('one.test')
+      begin_look_up('two.test', urgent: true)
+      assert_empty with_steps(method(:answer_all)) { @forker._fork }
+    end
+
+    def test_a_fork_waits_for_a_look_up_that_was_given_up_or_closed
+      [-> { @resolver.on_time(60 * Core::NS_PER_S) }, -> { @resolver.close }].each do |give_up|
+        begin_look_up('one.test')
+        give_up.call
+        assert_empty with_steps(method(:answer_all)) { @forker._fork }
+      end
+    end
+
+    def test_a_fork_waits_for_a_later_look_up_only_if_it_is_in_the_background
+      begin_look_up('first.test')
+      begin_others = lambda do
+        begin_look_up('urgent.test', urgent: true)
+        begin_look_up('background.test')
+        @gates['first.test'].close
+      end
+      assert_equal ['urgent.test'], with_steps(begin_others, -> { @gates['background.test'].close }) { @forker._fork }
+    end
+
+    def test_a_trap_can_fork
+      begin_look_up('one.test')
+      forked = Thread::Queue.new
+      previous = trap(:USR1) { forked << @forker._fork }
+      assert_empty with_steps(method(:answer_all)) { Process.kill(:USR1, Process.pid) && forked.pop }
+    ensure
+      trap(:USR1, previous)
+    end
+
+    def test_an_interrupt_ends_the_wait_for_a_look_up_that_never_ends
+      begin_look_up('one.test')
+      forking = Thread.new { assert_raises(Interrupt) { @forker._fork } }
+      TestServer.eventually('the fork waits') { forking.stop? }
+      forking.raise(Interrupt)
+      assert_kind_of(Interrupt, with_timeout { forking.value })
+    end
+  end
+end
