@@ -2,6 +2,7 @@
 #include "server.hpp"
 
 #include <csignal>
+#include <poll.h>
 #include <sys/wait.h>
 #include <thread>
 #include <unistd.h>
@@ -142,6 +143,36 @@ SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_dead_server)
     auto began = steady_clock::now();
     tickets.clear();
     CHECK(steady_clock::now() - began < 30s);
+}
+
+// The first wait runs out in the middle of a handshake, as it does on a slow link.
+SLOW_TEST(tickets_that_are_freed_together_wait_again_for_a_server_that_has_greeted)
+{
+    Server server;
+    Client client(server.url(), server.patient_options());
+    std::thread thaw;
+    {
+        Ticket last = client.acquire("last", lease(1h));
+        {
+            Ticket first = client.acquire("first", lease(1h));
+            server.signal(SIGSTOP);
+            drop_connection(client);
+            eventually("the client dials", [&] {
+                ticketing_run(client.get(), 0);
+                return ticketing_descriptor(client.get()) >= 0;
+            });
+            server.signal(SIGCONT);
+            pollfd greeting = {ticketing_descriptor(client.get()), POLLIN, 0};
+            CHECK(poll(&greeting, 1, static_cast<int>(patience().count())) == 1);
+            server.signal(SIGSTOP);
+        }
+        thaw = std::thread([&] {
+            sleep_for(100ms); // A part of the second that a ticket waits.
+            server.signal(SIGCONT);
+        });
+    }
+    thaw.join();
+    server.expect_empty(); // The client is still open, and nobody calls it.
 }
 
 SLOW_TEST(a_freed_ticket_is_released_even_if_its_client_is_never_closed)
