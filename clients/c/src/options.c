@@ -17,6 +17,7 @@ void tk_generate_identity(struct tk_settings *settings)
         fputs("ticketing: the system can't provide random numbers\n", stderr);
         abort(); /* Two clients with one id would take each other's locks. */
     }
+    settings->has_random_id = true;
 }
 
 void tk_name_by_process(struct tk_settings *settings)
@@ -78,8 +79,10 @@ static ticketing_status set_identity(ticketing_client *client, const ticketing_o
 {
     struct tk_settings *settings = &client->settings;
     tk_generate_identity(settings);
-    if (options->client_id)
+    if (options->client_id) {
         settings->client_id = *options->client_id;
+        settings->has_random_id = false;
+    }
     if (options->seed)
         memcpy(settings->seed, options->seed, sizeof settings->seed);
     if (options->fingerprint) {

@@ -48,12 +48,14 @@ void rig_receive(struct rig *rig, const uint8_t *data, size_t size)
 
 void rig_welcome(struct rig *rig, uint16_t keepalive_s)
 {
-    const uint8_t greeting[TICKETING_GREETING_BYTES] = {'T', 'I', 'C', 'K', 'E', 'T', 4, rig->version, 0, 255, 1, 2, 3};
+    uint8_t greeting[TICKETING_GREETING_BYTES] = {'T', 'I', 'C', 'K', 'E', 'T', 4, rig->version, 0, 255, 1, 2, 3};
+    tk_put(greeting + sizeof greeting - 8, rig->nonce, 8);
     uint8_t frame[TICKETING_HEADER_BYTES + 67] = {TICKETING_REPLY_WELCOME, 0, 67, rig->role};
     rig_receive(rig, greeting, sizeof greeting);
     const uint8_t *hello = rig_sent(rig);
     CHECK(hello && hello[0] == TICKETING_OP_HELLO && hello[3] == (rig->version == 4 ? 4 : 5));
     CHECK(memcmp(hello + 64, rig->version == 4 ? "a_test" : "a test", 6) == 0);
+    rig->client_id = hello_frame_client_id(hello);
     tk_put(frame + 4, keepalive_s, 2);
     struct tk_reply welcome = tk_parse_reply(frame);
     uint8_t proof[TK_SHA256_BYTES];
@@ -155,6 +157,8 @@ const uint8_t *rig_sent(struct rig *rig)
 }
 
 uint64_t frame_id(const uint8_t *frame) { return tk_get(frame + TICKETING_HEADER_BYTES, 8); }
+
+uint64_t hello_frame_client_id(const uint8_t *frame) { return tk_get(frame + TICKETING_HEADER_BYTES + 1, 8); }
 
 uint64_t acquire_frame_limit(const uint8_t *frame) { return tk_get(frame + TICKETING_HEADER_BYTES + 16, 2); }
 

@@ -10,8 +10,10 @@ struct rig {
     struct tk_settings settings;
     struct tk_core *core;
     int64_t now_ns;
-    uint8_t version; /* the highest that the scripted server offers */
-    uint8_t role;    /* in its welcome */
+    uint8_t version;    /* the highest that the scripted server offers */
+    uint8_t role;       /* in its welcome */
+    uint64_t nonce;     /* the last eight bytes of its greeting */
+    uint64_t client_id; /* in the latest hello that it has read */
     uint8_t output[16384];
     size_t output_size;
 };
@@ -42,6 +44,7 @@ const uint8_t *rig_sent(struct rig *rig);
 
 /* These functions read one field of a frame from rig_sent(). */
 uint64_t frame_id(const uint8_t *frame);
+uint64_t hello_frame_client_id(const uint8_t *frame);
 uint64_t acquire_frame_limit(const uint8_t *frame);
 uint64_t cancel_frame_acquire_id(const uint8_t *frame);
 uint64_t extend_frame_token(const uint8_t *frame);

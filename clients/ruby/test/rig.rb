@@ -14,9 +14,9 @@ module Ticketing
       connect
     end
 
-    def start(url)
+    def start(url, client_id: 1, successor: false)
       @now = 1_000 * MS
-      @core = Core.new(Options.new(url, secret: SECRET, client_id: 1, seed: 'x' * 16, label: 'test é').settings)
+      @core = Core.new(Options.new(url, secret: SECRET, client_id:, seed: 'x' * 16, label: 'test é').settings(successor:))
       @core.open(nil, @now)
       @effects = []
     end
@@ -35,10 +35,10 @@ module Ticketing
 
     # Completes the latest connection attempt and returns the frames that the client sends after the
     # handshake.
-    def connect(role: 0, leader: '', version: 5, keepalive_s: 5)
+    def connect(role: 0, leader: '', version: 5, keepalive_s: 5, nonce: 'n' * 16)
       drain
       serial = @core.link.serial
-      greeting = ['TICKET', 4, version, *(role == Constants::ROLE_LEADER ? [1, 0] : [0, 255]), 'n' * 16].pack('a6CCCCa16')
+      greeting = ['TICKET', 4, version, *(role == Constants::ROLE_LEADER ? [1, 0] : [0, 255]), nonce].pack('a6CCCCa16')
       @core.receive(serial, greeting, @now)
       _, @hello = ServerSide.decode_request(@core.take_output(@now))
       welcome = Wire::Reply.new(nil, nil, nil, nil, role, leader, keepalive_s, "\0" * 32)

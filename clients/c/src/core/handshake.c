@@ -1,5 +1,7 @@
 #include "core.h"
 
+#include "../wire/bytes.h"
+
 #include <stdio.h>
 
 static const char *secret_for(const struct tk_link *link)
@@ -7,6 +9,13 @@ static const char *secret_for(const struct tk_link *link)
     if (link->suspect)
         return link->suspect->secret;
     return link->falls_back ? link->served_secret : link->settings->secret;
+}
+
+/* Copies from one snapshot have the same random numbers, but get different nonces. */
+static uint64_t first_client_id(const struct tk_link *link)
+{
+    uint64_t nonce = tk_get(link->greeting + sizeof link->greeting - sizeof nonce, sizeof nonce);
+    return link->settings->client_id ^ (link->settings->has_random_id ? nonce : 0);
 }
 
 /* Buffers the server's greeting until it is complete, then replies with a hello frame. */
@@ -39,12 +48,15 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
     if (link->suspect && !tk_scout_may_say_hello(link))
         return "not another node";
     const struct tk_settings *settings = link->settings;
-    uint32_t number = ++(link->suspect ? link->suspect : link)->hellos;
+    struct tk_link *owner = link->suspect ? link->suspect : link;
+    if (owner->hellos == 0)
+        owner->client_id = first_client_id(link);
+    uint32_t number = ++owner->hellos;
     snprintf(link->secret, sizeof link->secret, "%s", secret_for(link));
     tk_client_nonce(settings->seed, number, link->nonce);
     const char *label = link->version < TK_SHARING_VERSION ? settings->labels.ascii : settings->labels.text;
     struct tk_hello hello = {.version = link->version,
-                             .client_id = settings->client_id,
+                             .client_id = owner->client_id,
                              .connection = number,
                              .nonce = link->nonce,
                              .label = label,

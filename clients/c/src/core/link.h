@@ -72,6 +72,7 @@ struct tk_labels {
 struct tk_settings {
     struct tk_target target;
     uint64_t client_id;
+    bool has_random_id; /* the library chose `client_id`, so the first greeting may still change it */
     uint8_t seed[TK_SEED_BYTES];
     struct tk_labels labels;
     char *secret, *key_prefix;
@@ -207,6 +208,7 @@ struct tk_link {
     struct tk_name *awaited;                            /* in TK_LINK_RESOLVING, from tk_link_resolving() on */
     struct tk_endpoint resolved;                        /* the last one whose addresses a round got */
     union tk_ip ip;                                     /* the address of this connection, as in struct tk_attempt */
+    uint64_t client_id;                                 /* of all hellos, also the scout's */
     uint32_t hellos;                                    /* also counts the scout's */
     char secret[TICKETING_SECRET_BYTES_MAX + 1];        /* of the latest hello */
     char served_secret[TICKETING_SECRET_BYTES_MAX + 1]; /* of the latest connection that became ready */

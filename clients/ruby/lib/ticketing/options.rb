@@ -58,7 +58,7 @@ module Ticketing
     # Builds the core's settings. A core that succeeds another, as in a forked child, gets a new identity.
     def settings(successor: false)
       client_id, seed = successor ? nil : @identity
-      Settings.new(**@settings, client_id: client_id || SecureRandom.random_number(2**64),
+      Settings.new(**@settings, client_id: client_id || SecureRandom.random_number(2**64), random_id: !client_id,
                                 seed: seed&.b || SecureRandom.bytes(16),
                                 label: @label || Label.from_name(@name || "#{Socket.gethostname}:#{Process.pid}"))
     end

@@ -9,6 +9,22 @@ module Ticketing
   class Handshake
     include Constants
 
+    # The client id and the connection numbers, which all of a core's handshakes share.
+    class Identity
+      def initialize(settings)
+        @client_id = settings.client_id
+        @random = settings.random_id
+        @hellos = 0
+      end
+
+      # Returns the client id and the connection number of the hello that answers this greeting.
+      def for_hello(greeting)
+        # Copies from one snapshot have the same random numbers, but get different nonces.
+        @client_id ^= greeting.byteslice(-8, 8).unpack1('Q>') if @random && @hellos.zero?
+        [@client_id, @hellos += 1]
+      end
+    end
+
     # The server's greeting once it is complete, and the secret of the hello.
     attr_reader :greeting, :secret
 
@@ -38,13 +54,14 @@ module Ticketing
       data.byteslice(taken..)
     end
 
-    # Returns the hello frame with this connection number.
-    def hello(number, secret)
+    # Returns the hello frame that answers the greeting.
+    def hello(identity, secret)
+      client_id, number = identity.for_hello(@received)
       @secret = secret
       @nonce = Wire::Handshake.client_nonce(@settings.seed, number)
       version = @greeting.common_version
-      identity = Wire::Handshake.identity(version, @settings.client_id, number, @nonce)
-      Wire::Handshake.hello(secret, @received, identity, @settings.label.bytes_for(version))
+      fields = Wire::Handshake.identity(version, client_id, number, @nonce)
+      Wire::Handshake.hello(secret, @received, fields, @settings.label.bytes_for(version))
     end
 
     # Returns a Welcome. Raises AuthError if the server can't be trusted, or Malformed if a field is

@@ -45,7 +45,7 @@ module Ticketing
       @state = :idle
       @serial = 0
       @serials = counter
-      @hellos = counter
+      @identity = Handshake::Identity.new(core.settings)
       @service = Service.new(core)
       @secret = core.settings.secret
       @outgoing = []
@@ -380,7 +380,7 @@ module Ticketing
       return rest unless @handshake.greeting
 
       @core.deadlines.note_stall(self, now_ns) # The hello replaces the deadline.
-      @outgoing << @handshake.hello(@hellos.call, @fallback || @secret)
+      @outgoing << @handshake.hello(@identity, @fallback || @secret)
       @state = :hello_sent
       @core.deadlines.set(self, now_ns + (CLIENT_HANDSHAKE_TIMEOUT_MS * Core::NS_PER_MS))
       rest
@@ -476,7 +476,7 @@ module Ticketing
         silent_s = (now_ns - @silence.received_ns) / Core::NS_PER_S.to_f
         return drop_connection("nothing received for #{silent_s.round(1)} s", now_ns)
       when :ping then @outgoing << KEEPALIVE
-      when :scout then (@scout = Scout.new(@core, @attempt, @welcome, @names, @serials, @hellos)).try_next(now_ns)
+      when :scout then (@scout = Scout.new(@core, @attempt, @welcome, @names, @serials, @identity)).try_next(now_ns)
       end
       set_silence_deadline
       nil

@@ -13,13 +13,13 @@ module Ticketing
     attr_reader :awaited
 
     # `suspect` is the attempt that reached the silent leader, and `welcome` is what that leader said.
-    def initialize(core, suspect, welcome, names, serials, hellos)
+    def initialize(core, suspect, welcome, names, serials, identity)
       @core = core
       @suspect = suspect
       @known = welcome
       @names = names
       @serials = serials
-      @hellos = hellos
+      @identity = identity
       # A single endpoint may still lead to other nodes: a load balancer, or several addresses.
       others = core.settings.endpoints - [suspect.endpoint]
       @rounds = Rounds.new(others.empty? ? core.settings.endpoints : others)
@@ -74,7 +74,7 @@ module Ticketing
       # A hello to the suspect itself would take over the client's connection.
       raise Wire::Malformed, 'not another node' if greeting.mode != MODE_CLUSTER || greeting.slot == @known.slot
 
-      @core.emit(Effects::Send.new(@serial, @handshake.hello(@hellos.call, @known.secret)))
+      @core.emit(Effects::Send.new(@serial, @handshake.hello(@identity, @known.secret)))
       set_timeout(CLIENT_HANDSHAKE_TIMEOUT_MS, now_ns)
       rest
     end
