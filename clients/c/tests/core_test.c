@@ -185,6 +185,25 @@ static void a_silent_connection_is_pinged_once_and_then_closed(void)
     rig_end(&rig);
 }
 
+/* REQ-HOST-STALL: the process is frozen for a minute, and its connection dies without a sign. */
+static void the_first_call_after_a_thaw_leaves_a_dead_connection_in_time(void)
+{
+    struct rig rig;
+    rig_begin(&rig);
+    rig_welcome(&rig, 5);
+    uint64_t dead = rig.core->link.serial;
+    rig_advance(&rig, 60000); /* The driver handles due timers before it starts a call. */
+    struct tk_call *call = rig_acquire(&rig, "k", TICKETING_DEFAULT, 0, 0);
+    rig_advance(&rig, 1000);
+    CHECK(rig.core->link.serial != dead && !call->is_done);
+    rig_welcome(&rig, 5);
+    expect_frame(&rig, TICKETING_OP_ACQUIRE, 1);
+    rig_reply_granted(&rig, 1, 7, 0);
+    CHECK(call->is_done && call->error.status == TICKETING_OK && call->ticket->state == TK_HELD);
+    rig_free(call);
+    rig_end(&rig);
+}
+
 /*
  * REQ-BOUND-WAIT REQ-BOUND-REPLY REQ-BOUND-QUEUED: calls do not hang if the server stops replying.
  * The test covers a try-acquire, a release, and an acquire with a timeout.
@@ -279,9 +298,17 @@ static void the_heap_pops_the_earliest_deadline_first(void)
 
 static void valid_urls_are_parsed_and_invalid_ones_rejected(void)
 {
-    static const char *const wrong[] = {"nonsense",        "redis://:hunter2@h",      "ticketing://",
-                                        "ticketing://h:0", "ticketing://h:65536",     "ticketing://[::1",
-                                        "ticketing://h/p", "ticketing://u:hunter2@h", "ticketing+unix://relative"};
+    static const char *const wrong[] = {"nonsense",
+                                        "redis://:hunter2@h",
+                                        "ticketing://",
+                                        "ticketing://h:0",
+                                        "ticketing://h:65536",
+                                        "ticketing://[::1",
+                                        "ticketing://h/p",
+                                        "ticketing://u:hunter2@h",
+                                        "ticketing+unix://relative",
+                                        "ticketing://[fe80::1%eth0]",
+                                        "ticketing://[fe80::1%25eth0]:7"};
     struct tk_target target;
     ticketing_error error;
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
@@ -406,6 +433,7 @@ int main(void)
     RUN(a_cancel_request_is_sent_only_if_the_acquire_was_sent);
     RUN(a_reconnect_resends_requests_and_revalidates_tickets);
     RUN(a_silent_connection_is_pinged_once_and_then_closed);
+    RUN(the_first_call_after_a_thaw_leaves_a_dead_connection_in_time);
     RUN(calls_complete_at_their_timeouts_if_the_server_never_replies);
     RUN(an_invalid_reply_closes_the_connection_but_keeps_tickets);
     RUN(a_release_without_an_answer_succeeds_and_stays_queued);

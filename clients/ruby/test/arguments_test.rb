@@ -61,7 +61,8 @@ module Ticketing
       assert_equal ['one:5225', '[::1]:7', 'two:8'], endpoints.map(&:to_s)
       assert tls
       assert_equal '/a b', Urls.parse('ticketing+unix:///a%20b').first.first.path
-      %w[one:1 ticketing:// ticketing://one:0 ticketing://one/x ticketing://::1 ticketing+unix://x].each do |url|
+      %w[one:1 ticketing:// ticketing://one:0 ticketing://one/x ticketing://::1 ticketing+unix://x
+         ticketing://[fe80::1%eth0] ticketing://[fe80::1%25eth0]:7].each do |url|
         assert_raises(InvalidArgumentError, url) { Urls.parse(url) }
       end
     end

@@ -33,6 +33,24 @@ module Ticketing
       assert_equal :lost, ticket.state
     end
 
+    def test_the_first_call_after_a_thaw_leaves_a_dead_connection_in_time
+      [true, false].each do |timer_is_first|
+        setup
+        dead = @core.link.serial
+        @now += 60_000 * MS
+        stall(0) if timer_is_first
+        call, request = acquire(wait_timeout: 0)
+        stall(0)
+        sent
+        advance(1000)
+        refute_equal dead, @core.link.serial
+        connect
+        assert_equal ['acquire'], sent.map(&:first)
+        reply(:granted, request_id: request.id, token: 7, waited_ms: 0)
+        assert_predicate outcome(call), :held?
+      end
+    end
+
     def test_a_client_that_is_always_late_still_times_out
       start('ticketing://one:1')
       connect(keepalive_s: 3600)
