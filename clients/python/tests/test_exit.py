@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import queue
 import socket
@@ -311,12 +312,21 @@ def test_an_exit_waits_a_second_in_all_for_silent_servers(server, monkeypatch) -
 
 
 @pytest.mark.parametrize(("keys", "reply_s"), [(100, 0.0625), (3, 0.375)])
-def test_an_exit_waits_for_each_answer_of_a_slow_server(server, monkeypatch, keys, reply_s) -> None:
+def test_a_worker_waits_for_each_answer_of_a_slow_server(server, monkeypatch, keys, reply_s):
     """REQ-SHUT-EXIT"""
     waits = ExitWaits(monkeypatch)
+    monkeypatch.setattr(multiprocessing.process, "_parent_process", object())
     with ticketing.sync.connect(server.url) as client:
         waits.reply_s = {client: reply_s}
         assert waits.of_exit(*[client] * keys) == [reply_s] * keys
+
+
+def test_a_main_process_waits_a_second_in_all_for_a_slow_server(server, monkeypatch) -> None:
+    """REQ-SHUT-EXIT: its exit handler delivers the other releases in one round trip."""
+    waits = ExitWaits(monkeypatch)
+    with ticketing.sync.connect(server.url) as client:
+        waits.reply_s = {client: 0.125}
+        assert waits.of_exit(*[client] * 10) == [*[0.125] * 8, 0, 0]
 
 
 def test_an_exit_waits_half_a_second_in_all_for_its_writes(server, monkeypatch) -> None:

@@ -13,6 +13,7 @@ from ticketing._core.tickets import lost_error
 from ticketing._driver.base import Driver, Watch
 from ticketing._driver.runner import Runner, Submission, Undo
 from ticketing._host.log import log
+from ticketing._host.process import runs_exit_handlers
 from ticketing._host.threads import Owner, current_owner
 from ticketing._ticket_facts import TicketFacts
 from ticketing.errors import ClosedError, LostReason, TicketingError
@@ -21,7 +22,7 @@ _EXIT_WAIT_S = 0.5
 """How long `sys.exit` waits for the answer to a release. A forked worker has no exit handler to
 deliver the release, and the kernel may drop what it hasn't sent when the process ends."""
 _EXIT_WAITS_S = 1.0
-"""How long it waits in vain, for all releases together."""
+"""How long it waits for all releases together. In a worker, only waits that run out count."""
 _EXIT_WRITES_S = 0.5
 """How long it waits for the client's thread to write the unanswered releases, all together."""
 
@@ -131,6 +132,8 @@ class Ticket(TicketFacts):
         # A short `reply_timeout` ends the wait early. Only an answer clears the request's ticket.
         request = self._held.release_request
         if ended_s - began_s < wait_s and (request is None or request.ticket is None):
+            if runs_exit_handlers():  # ours delivers all remaining releases in one round trip
+                waits.left_s = max(0, waits.left_s - (ended_s - began_s))
             return
         waits.left_s = max(0, waits.left_s - min(wait_s, ended_s - began_s))
         waits.unanswered.add(driver_id)
