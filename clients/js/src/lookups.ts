@@ -38,15 +38,32 @@ async function addressesOf(host: string): Promise<string[]> {
   return found.map(({ address }) => address);
 }
 
-/** Like `addressesOf`, but fails after `LIMIT_MS`, and then drops the answer. */
+/** A function for each running look-up that gives it up, oldest first. */
+const running = new Set<() => void>();
+let limit: NodeJS.Timeout | undefined;
+
+/** Times only the oldest look-up, because the others may still be waiting for a slot. */
+function timeOldest(): void {
+  const [giveUp] = running;
+  clearTimeout(limit);
+  limit = giveUp && setTimeout(giveUp, LIMIT_MS).unref();
+}
+
+/** Like `addressesOf`, but fails after `LIMIT_MS` as the oldest, and then drops the answer. */
 function addressesInTime(host: string): Promise<string[]> {
   return new Promise((resolve, reject) => {
-    const giveUp = () =>
+    function end(): void {
+      const [oldest] = running;
+      running.delete(giveUp);
+      if (oldest === giveUp) timeOldest();
+    }
+    function giveUp(): void {
+      end();
       reject(new Error(`the name '${host}' was not resolved within ${LIMIT_MS} ms`));
-    const timer = setTimeout(giveUp, LIMIT_MS).unref();
-    addressesOf(host)
-      .then(resolve, reject)
-      .finally(() => clearTimeout(timer));
+    }
+    running.add(giveUp);
+    if (running.size === 1) timeOldest();
+    addressesOf(host).then(resolve, reject).finally(end);
   });
 }
 

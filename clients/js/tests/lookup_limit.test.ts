@@ -56,3 +56,20 @@ test("the queue goes on after a look-up that never ends, and the next has its ow
   await turn();
   assert.deepEqual(reports, ["the name 'a' was not resolved within 60000 ms", "b is 10.0.0.2"]);
 });
+
+test("the time in which a look-up may wait for a slot of Node's doesn't count", async (t) => {
+  const { lookUps, reports, answers } = setUp(t);
+  for (const host of "abc") {
+    lookUps.need(host);
+    lookUps.request(host);
+  }
+  for (const answer of answers.slice(0, 2)) {
+    await pass(40_000);
+    answer("10.0.0.1");
+    await turn();
+  }
+  await pass(59_999);
+  assert.deepEqual(reports.splice(0), ["a is 10.0.0.1", "b is 10.0.0.1"]);
+  await pass(1);
+  assert.deepEqual(reports, ["the name 'c' was not resolved within 60000 ms"]);
+});
