@@ -193,3 +193,16 @@ test("a release succeeds on a connection that has outlived a lapse", () => {
   rig.reply("released", { request_id: fields.request_id });
   assert.deepEqual([outcome.value, rig.disconnects], [undefined, []]);
 });
+
+test("REQ-RESEND-RELEASED: a lapsed copy counts if the server never closes the connection", () => {
+  const rig = new Rig().ready(2);
+  const ticket = rig.hold("k", 7, { leaseMs: 60_000 });
+  rig.stall(7000);
+  const outcome = rig.release(ticket);
+  assert.ok(rig.names().includes("release"));
+  rig.pass(250);
+  assert.equal(rig.disconnects.length, 1);
+  const [{ fields }] = rig.ready(2).sent();
+  rig.reply("not_held", { request_id: fields.request_id });
+  assert.equal(outcome.value, undefined);
+});

@@ -6,6 +6,19 @@ import { isCleanup, Request } from "./requests.js";
 /** A FIFO queue of outgoing requests and other frames. */
 export class Outbox {
   readonly items: (Buffer | Request)[] = [];
+  /** The releases whose only copy is on this connection, and hasn't been counted. */
+  #uncounted: Request[] = [];
+
+  /** Forgets the output of a connection that has ended. */
+  clear(): void {
+    this.items.length = 0;
+    this.#uncounted = [];
+  }
+
+  /** Counts the copies on a lapsed connection after all, because a server may still read them. */
+  countLapsedCopies(): void {
+    for (const request of this.#uncounted) request.sendCount = 1;
+  }
 
   /**
    * Returns all queued frames, and records that their requests were sent on this connection.
@@ -20,7 +33,8 @@ export class Outbox {
         // No server reads this copy, so `not_held` for the next one is a loss. Later copies always
         // count, because the first may have released the ticket (REQ-RESEND-RELEASED).
         const isInVain = hasLapsed && item.op === OP_RELEASE && item.sendCount === 0;
-        if (!isInVain) item.sendCount += 1;
+        if (isInVain) this.#uncounted.push(item);
+        else item.sendCount += 1;
         item.sentSerial = serial;
         frames.push(item.frame);
       } else {

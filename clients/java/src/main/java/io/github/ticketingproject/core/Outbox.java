@@ -14,6 +14,9 @@ final class Outbox {
     private final Core core;
     private final List<Item> waiting = new ArrayList<>();
 
+    /** The releases whose only copy is on this connection, and hasn't been counted. */
+    private final List<Request> uncounted = new ArrayList<>();
+
     Outbox(Core core) {
         this.core = core;
     }
@@ -24,6 +27,14 @@ final class Outbox {
 
     void clear() {
         waiting.clear();
+        uncounted.clear();
+    }
+
+    /** Counts the copies on a lapsed connection after all, because a server may still read them. */
+    void countLapsedCopies() {
+        for (Request request : uncounted) {
+            request.sendCount = 1;
+        }
     }
 
     void add(Request request) {
@@ -55,6 +66,8 @@ final class Outbox {
                 hasRequests = true;
                 if (countsAsSent(request, nowNs)) {
                     request.sendCount++;
+                } else {
+                    uncounted.add(request);
                 }
                 request.sentSerial = core.link.serial();
             }

@@ -116,6 +116,17 @@ class LapseTest {
     }
 
     @Test
+    void theCopyCountsIfTheServerNeverClosesTheConnection() {
+        standStill(15_000);
+        release();
+        rig.run(5_000);
+        rig.welcome();
+        assertEquals(List.of("R " + ticket.release.id + " 7 k"), rig.sent());
+        answerNotHeld();
+        assertNull(outcome.failure);
+    }
+
+    @Test
     void theCopyOnTheNextConnectionCounts() {
         standStill(15_000);
         release();
