@@ -231,8 +231,7 @@ TICKETING_API ticketing_status ticketing_hand_over(ticketing_ticket *ticket, cha
  * Frees a ticket. If the ticket is still held, this function releases it without waiting for the
  * server's reply. It waits, for up to a second, only if the connection has been idle or is down and
  * no thread or event loop runs the client. After a wait in vain, the client's tickets are freed
- * without waiting for the next second, unless a server has begun its handshake. Does nothing if
- * `ticket` is NULL.
+ * without waiting for the next second. Does nothing if `ticket` is NULL.
  */
 TICKETING_API void ticketing_ticket_free(ticketing_ticket *ticket);
 /** @} */

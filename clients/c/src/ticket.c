@@ -127,9 +127,7 @@ static void await_release(ticketing_call *call)
     ticketing_call_wait(call, TICKETING_CLIENT_CLOSE_TIMEOUT_MS, NULL, NULL);
     tk_lock(call->client);
     /* The call may also have ended by its own timeout, with the release still queued. */
-    bool is_unanswered = !call->call.is_done || !tk_is_ready(call->client->core);
-    /* A server that has greeted is alive. On a slow link, a reconnect needs more than one wait. */
-    if (is_unanswered && call->client->core->link.state != TK_LINK_HELLO_SENT)
+    if (!call->call.is_done || !tk_is_ready(call->client->core))
         call->client->gave_up_ns = tk_clock_ns();
     tk_unlock(call->client);
     ticketing_call_free(call);

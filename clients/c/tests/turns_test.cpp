@@ -145,34 +145,30 @@ SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_dead_server)
     CHECK(steady_clock::now() - began < 30s);
 }
 
-// The first wait runs out in the middle of a handshake, as it does on a slow link.
-SLOW_TEST(tickets_that_are_freed_together_wait_again_for_a_server_that_has_greeted)
+SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_server_that_greets_and_hangs)
 {
     Server server;
     Client client(server.url(), server.patient_options());
-    std::thread thaw;
-    {
-        Ticket last = client.acquire("last", lease(1h));
-        {
-            Ticket first = client.acquire("first", lease(1h));
-            server.signal(SIGSTOP);
-            drop_connection(client);
-            eventually("the client dials", [&] {
-                ticketing_run(client.get(), 0);
-                return ticketing_descriptor(client.get()) >= 0;
-            });
-            server.signal(SIGCONT);
-            pollfd greeting = {ticketing_descriptor(client.get()), POLLIN, 0};
-            CHECK(poll(&greeting, 1, static_cast<int>(patience().count())) == 1);
-            server.signal(SIGSTOP);
-        }
-        thaw = std::thread([&] {
-            sleep_for(100ms); // A part of the second that a ticket waits.
-            server.signal(SIGCONT);
-        });
-    }
-    thaw.join();
-    server.expect_empty(); // The client is still open, and nobody calls it.
+    std::vector<Ticket> tickets;
+    tickets.reserve(10);
+    for (int i = 0; i < 10; i++)
+        tickets.push_back(client.acquire(std::to_string(i), lease(1h)));
+    server.signal(SIGSTOP);
+    drop_connection(client);
+    eventually("the client dials", [&] {
+        ticketing_run(client.get(), 0);
+        return ticketing_descriptor(client.get()) >= 0;
+    });
+    server.signal(SIGCONT);
+    pollfd greeting = {ticketing_descriptor(client.get()), POLLIN, 0};
+    CHECK(poll(&greeting, 1, static_cast<int>(patience().count())) == 1);
+    server.signal(SIGSTOP);
+    tickets.pop_back();
+    auto began = steady_clock::now();
+    tickets.clear();
+    auto took = steady_clock::now() - began;
+    server.signal(SIGCONT);
+    CHECK(took < 3s); // A wait for each ticket would last until the handshake's timeout.
 }
 
 SLOW_TEST(a_freed_ticket_is_released_even_if_its_client_is_never_closed)
