@@ -25,15 +25,22 @@ module Ticketing
       end
     end
 
-    def test_each_answer_of_a_slow_server_is_awaited
+    def limits_ns_on_a_slow_link(answer)
+      limits_ns do |request_id|
+        @now += 300 * MS
+        reply(answer, request_id:)
+      end
+    end
+
+    def test_a_forked_process_awaits_each_answer_of_a_slow_server
       %i[released not_held].each do |answer|
         setup
-        limits = limits_ns do |request_id|
-          @now += 300 * MS
-          reply(answer, request_id:)
-        end
-        assert_equal [1000 * MS] * 5, limits
+        assert_equal [1000 * MS] * 5, with_stub(Process, :pid, Process.pid + 1) { limits_ns_on_a_slow_link(answer) }
       end
+    end
+
+    def test_in_the_main_process_answered_waits_share_the_second
+      assert_equal [1000 * MS, 700 * MS, 400 * MS, 100 * MS, 1], limits_ns_on_a_slow_link(:released)
     end
 
     def test_a_silent_server_gets_one_second_and_then_time_for_each_write
@@ -42,7 +49,8 @@ module Ticketing
 
     # A short reply timeout or a refused secret ends a wait early.
     def test_waits_that_end_early_without_an_answer_share_the_second
-      assert_equal([1000 * MS, 600 * MS, 200 * MS, 1, 1], limits_ns { @now += 400 * MS })
+      limits = with_stub(Process, :pid, Process.pid + 1) { limits_ns { @now += 400 * MS } }
+      assert_equal [1000 * MS, 600 * MS, 200 * MS, 1, 1], limits
     end
   end
 end
