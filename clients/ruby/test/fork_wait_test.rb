@@ -73,14 +73,28 @@ module Ticketing
       end
     end
 
-    def test_a_fork_waits_for_a_later_look_up_only_if_it_is_in_the_background
+    def test_a_fork_does_not_wait_for_a_later_urgent_look_up
       begin_look_up('first.test')
-      begin_others = lambda do
+      begin_other = lambda do
         begin_look_up('urgent.test', urgent: true)
-        begin_look_up('background.test')
         @gates['first.test'].close
       end
-      assert_equal ['urgent.test'], with_steps(begin_others, -> { @gates['background.test'].close }) { @forker._fork }
+      assert_equal ['urgent.test'], with_steps(begin_other) { @forker._fork }
+    end
+
+    # Otherwise, the overlapping look-ups of many clients would keep a fork waiting for ever.
+    def test_a_later_background_look_up_begins_after_the_fork
+      begin_look_up('first.test')
+      gate = @gates['later.test'] = Thread::Queue.new
+      ask_for_other = lambda do
+        before = Thread.list
+        @resolver.look_up('later.test', 0, urgent: false)
+        TestServer.eventually('its thread waits') { (Thread.list - before).all?(&:stop?) }
+        assert_equal 0, gate.num_waiting
+        @gates['first.test'].close
+      end
+      assert_equal ['later.test'], with_steps(ask_for_other) { @forker._fork }
+      TestServer.eventually('the look-up has begun') { gate.num_waiting == 1 }
     end
 
     def test_a_trap_can_fork

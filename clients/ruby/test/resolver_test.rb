@@ -43,6 +43,12 @@ module Ticketing
       Ticketing.connect(TestServer.shared.url.sub('127.0.0.1', 'one.test'), lazy: true, logger: Logger.new(nil), &block)
     end
 
+    def await_turn(client)
+      turns = Thread::Queue.new
+      client.send(:driver).post { turns << true }
+      turns.pop
+    end
+
     def test_only_a_canonical_address_is_no_name
       %w[127.0.0.1 255.249.199.10 ::1].each { |host| refute_predicate Endpoint.new(host, 1), :name? }
       %w[localhost 127.1 1.2.3.256 1.2.3.04 1.2.3.4.5].each { |host| assert_predicate Endpoint.new(host, 1), :name? }
@@ -108,6 +114,7 @@ module Ticketing
       with_resolver(stuck) do
         @resolver.look_up('one.test', 0, urgent: true)
         thread = @began.pop
+        @resolver.on_time(@resolver.next_ns)
         assert_equal minute_ns, @resolver.next_ns
         @resolver.on_time(minute_ns - 1)
         assert_empty @reports
@@ -124,6 +131,15 @@ module Ticketing
       end
     end
 
+    def test_a_freeze_does_not_use_up_the_limit_of_a_look_up
+      with_resolver(stuck) do
+        @resolver.look_up('one.test', 0, urgent: true)
+        @resolver.on_time(3600 * Core::NS_PER_S)
+        @gate.close
+        assert_equal ['one.test', ['127.0.0.1']], @reports.pop
+      end
+    end
+
     def test_a_client_connects_after_a_look_up_that_never_ends
       resolvers = [stuck]
       clock = Clock.method(:now_ns)
@@ -133,7 +149,10 @@ module Ticketing
           lazy_client do |client|
             acquiring = Thread.new { client.acquire(name) { true } }
             @began.pop
-            skipped_ns = 60 * Core::NS_PER_S
+            [50, 60].each do |seconds|
+              skipped_ns = seconds * Core::NS_PER_S
+              2.times { await_turn(client) } # The first turn may have read the clock already.
+            end
             assert acquiring.value
           end
         end

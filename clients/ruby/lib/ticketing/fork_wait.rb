@@ -7,10 +7,18 @@ module Ticketing
   # The wait has no limit, because Ruby's own would take over, and not even a signal ends that one.
   # `Process.daemon` doesn't call `_fork`, and needs no wait, because no ticket outlives it.
   module ForkWait
-    # Makes forks wait until the current thread has ended.
+    # Makes forks wait until the current thread has ended. A background look-up first lets the forks pass
+    # that are waiting already, or the overlapping look-ups of many clients could hold them up for ever.
     def self.mark_look_up(urgent:)
+      await_forks unless urgent
       Thread.current.thread_variable_set(:ticketing_look_up, urgent ? :urgent : :background)
     end
+
+    def self.await_forks
+      forking = Thread.list.select { |thread| thread.thread_variable_get(:ticketing_forking) }
+      forking.each { |thread| sleep Threads::RECHECK_S while thread.thread_variable_get(:ticketing_forking) }
+    end
+    private_class_method :await_forks
 
     # Returns the threads of these kinds of look-up. A finalizer may fork on one of them.
     def self.look_ups(*kinds)
@@ -19,12 +27,15 @@ module Ticketing
 
     # A reconnecting client may always have a look-up running, so later urgent ones are not awaited.
     def _fork
+      Thread.current.thread_variable_set(:ticketing_forking, true)
       threads = ForkWait.look_ups(:urgent, :background)
       until threads.empty?
         threads.each { |thread| Threads.join(thread) }
         threads = ForkWait.look_ups(:background)
       end
       super
+    ensure
+      Thread.current.thread_variable_set(:ticketing_forking, nil)
     end
 
     Process.singleton_class.prepend(self) if (RUBY_VERSION.split('.').map(&:to_i) <=> [3, 4]) >= 0
