@@ -161,6 +161,28 @@ fn acquire_many(url: &str, count: u32) -> Vec<blocking::Ticket> {
     (0..count).map(acquire).collect()
 }
 
+/// REQ-SHUT-EXIT: a round trip for each ticket would take ten seconds.
+#[test]
+fn a_thread_that_has_waited_for_a_second_releases_its_other_tickets_together() {
+    let server = Server::start();
+    let client = blocking::Client::connect(slow_relay(&server.url)).unwrap();
+    let acquire = |number| client.acquire(key(number)).lease(HOUR).wait().unwrap();
+    let mut tickets: Vec<_> = std::thread::scope(|scope| {
+        let calls = Vec::from_iter((0..101).map(|number| scope.spawn(move || acquire(number))));
+        calls.into_iter().map(|call| call.join().unwrap()).collect()
+    });
+    let began = Instant::now();
+    let thread = std::thread::spawn(move || {
+        let dropped = tickets.pop();
+        KEPT.set(tickets);
+        drop(dropped);
+    });
+    thread.join().unwrap();
+    let took = began.elapsed();
+    assert!(took < Duration::from_secs(8), "{took:?}");
+    server.expect_counts(0.0, 0.0);
+}
+
 /// REQ-SHUT-EXIT: the answers take more than a second in all.
 #[test]
 fn a_thread_that_ends_waits_for_each_answer_of_a_slow_server() {

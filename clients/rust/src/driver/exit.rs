@@ -35,8 +35,11 @@ struct Dropped {
 }
 
 thread_local! {
-    static DROPPED: RefCell<Dropped> = RefCell::new(Dropped { process: std::process::id(), clients: Vec::new() });
-    // These two have no destructor, so they outlive `DROPPED`.
+    static DROPPED: RefCell<Dropped> = Dropped::new();
+    /// A second hook, for a destructor that runs after `DROPPED`'s. It runs when that one returns.
+    static DROPPED_LATE: RefCell<Dropped> = Dropped::new();
+    // These have no destructor, so they outlive both hooks.
+    static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     static ANSWER_WAIT: Cell<Duration> = const { Cell::new(CLOSE_TIMEOUT) };
     static WRITE_WAIT: Cell<Duration> = const { Cell::new(WRITE_TIMEOUT) };
 }
@@ -44,7 +47,10 @@ thread_local! {
 /// Waits for the releases of a thread that is ending. Only an answer proves delivery, because the
 /// kernel may drop unsent bytes at an exit. Each kind of wait runs out at most once for a thread.
 fn wait_at_thread_end(driver: &Arc<Driver>, id: u64) {
-    if driver.wait_for_releases(id, Instant::now() + ANSWER_WAIT.get()) {
+    let began = Instant::now();
+    let is_answered = driver.wait_for_releases(id, began + ANSWER_WAIT.get());
+    WAITED.set(WAITED.get() + began.elapsed());
+    if is_answered {
         return;
     }
     ANSWER_WAIT.set(Duration::ZERO);
@@ -68,6 +74,13 @@ fn poll_until(deadline: Instant, is_done: impl Fn() -> bool) -> bool {
 }
 
 impl Dropped {
+    fn new() -> RefCell<Self> {
+        RefCell::new(Self {
+            process: std::process::id(),
+            clients: Vec::new(),
+        })
+    }
+
     fn add(&mut self, driver: &Arc<Driver>, id: u64) {
         if let Some((_, latest)) = self
             .clients
@@ -112,11 +125,14 @@ impl Driver {
             (inner.has_own_thread && inner.core.has_pending_cleanup()).then(|| inner.core.last_id())
         });
         let Some(id) = pending else { return };
-        if DROPPED
-            .try_with(|dropped| dropped.borrow_mut().add(self, id))
-            .is_err()
-        {
-            wait_at_thread_end(self, id); // The thread is ending already.
+        let add = |dropped: &RefCell<Dropped>| dropped.borrow_mut().add(self, id);
+        if DROPPED.try_with(add).is_ok() {
+            return;
+        }
+        // The thread is ending already. A hook that an `atexit` handler sets never runs, so the
+        // second hook is used only once single waits have become too slow.
+        if WAITED.get() < CLOSE_TIMEOUT || DROPPED_LATE.try_with(add).is_err() {
+            wait_at_thread_end(self, id);
         }
     }
 
