@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from tools.builds import released_ticketingd
 from tools.builds.environments import ROOT
 from tools.builds.released import COMMITS
 from tools.builds.toolchains import PYTHONS
@@ -35,6 +36,7 @@ from tools.checks.parts import (
     sweep,
     with_adapters,
     with_arm64,
+    with_released_ticketingd,
     with_rust_node,
     with_table,
     with_ticketingd,
@@ -133,7 +135,8 @@ def full() -> Iterator[Part]:
     yield pytest("slow/runbooks", f"{IN_GROUPS} {runbooks}", workers=3 * CORES)
     frameworks = pytest("slow/integrations", f"{IN_GROUPS} integrations/tests", workers=3 * CORES)
     yield building(frameworks, "java")
-    yield pytest("programs/slow", f"{PROGRAMS} -m 'slow and not older_releases'", workers=SLOTS)
+    slow = pytest("programs/slow", f"{PROGRAMS} -m 'slow and not older_releases'", workers=SLOTS)
+    yield with_released_ticketingd(slow, released_ticketingd.NEWEST)
     clients, pairs = f"{ON_TICKETINGD} --with-server", samples.EVERY_CLIENT_ON_TICKETINGD
     yield harness("conformance/ticketingd-cases", f"{clients} {CLIENT_SUITES} --only=python")
     yield harness("conformance/ticketingd-clients", f"{clients} {_cases(pairs, SLOTS)}")
@@ -164,7 +167,8 @@ def before_release() -> Iterator[Part]:
     yield from bugs()
     yield search("search/large", "--large")
     yield from _beside_releases("/older", COMMITS[:-1])
-    yield pytest("programs/older", f"{PROGRAMS} -m older_releases")
+    older = pytest("programs/older", f"{PROGRAMS} -m older_releases")
+    yield with_released_ticketingd(older, released_ticketingd.OLDEST)
     references = "python -m tools.site --api --out=build/site-with-api"
     yield building(generated("api-pages", references, slots=CORES))
     yield pytest("slow/installs", " ".join(INSTALLS))

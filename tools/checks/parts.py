@@ -206,6 +206,14 @@ def _offering_ticketingd(part: Part) -> Part:
     return replace(part, environment={**part.environment, **variables})
 
 
+def with_released_ticketingd(part: Part, commit: str) -> Part:
+    """Build a release's ticketingd first, if cargo is there."""
+    if lacks("cargo"):
+        return part
+    line = f"python -m tools.builds.released_ticketingd {commit}"
+    return _after(part, f"ticketingd-{commit}", line, commit)
+
+
 def with_arm64(part: Part) -> Part:
     """Build the arm64 package first, or skip the part without the tools for that."""
     part = _after(part, "arm64", "python -m tools.builds.arm64", ENGINE)
