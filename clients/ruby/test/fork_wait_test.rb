@@ -9,17 +9,14 @@ module Ticketing
     include Stubbing
 
     # Stands in for `Process`. Its fork returns the names that are being looked up.
-    Forker = Struct.new(:running) do
-      prepend ForkWait
-
-      def _fork
-        running.keys
-      end
+    def new_forker(running)
+      Object.new.tap { |forker| forker.define_singleton_method(:_fork) { running.keys } }
     end
 
     def setup
       @gates = {}
-      @forker = Forker.new(@gates)
+      @forker = new_forker(@gates)
+      ForkWait.install(@forker)
       @resolver = Resolver.new(self) { nil }
     end
 
@@ -56,7 +53,23 @@ module Ticketing
     end
 
     def test_only_a_ruby_whose_fork_waits_gets_the_hook
-      assert_equal Gem::Version.new(RUBY_VERSION) >= Gem::Version.new('3.4'), Process.is_a?(ForkWait)
+      is_hooked = Process.method(:_fork).source_location.to_a.first.to_s.end_with?('fork_wait.rb')
+      assert_equal Gem::Version.new(RUBY_VERSION) >= Gem::Version.new('3.4'), is_hooked
+    end
+
+    def test_a_later_hook_may_use_an_alias
+      @forker.singleton_class.alias_method(:earlier_fork, :_fork)
+      @forker.define_singleton_method(:_fork) { [:aliased, *earlier_fork] }
+      begin_look_up('one.test')
+      assert_equal [:aliased], with_steps(method(:answer_all)) { @forker._fork }
+    end
+
+    def test_an_earlier_hook_may_be_prepended
+      forker = new_forker(@gates)
+      forker.singleton_class.prepend(Module.new { define_method(:_fork) { [:prepended, *super()] } })
+      ForkWait.install(forker)
+      begin_look_up('one.test')
+      assert_equal [:prepended], with_steps(method(:answer_all)) { forker._fork }
     end
 
     def test_a_fork_waits_for_running_look_ups

@@ -26,18 +26,28 @@ module Ticketing
     end
 
     # A reconnecting client may always have a look-up running, so later urgent ones are not awaited.
-    def _fork
+    def self.after_look_ups
       Thread.current.thread_variable_set(:ticketing_forking, true)
-      threads = ForkWait.look_ups(:urgent, :background)
+      threads = look_ups(:urgent, :background)
       until threads.empty?
         threads.each { |thread| Threads.join(thread) }
-        threads = ForkWait.look_ups(:background)
+        threads = look_ups(:background)
       end
-      super
+      yield
     ensure
       Thread.current.thread_variable_set(:ticketing_forking, nil)
     end
 
-    Process.singleton_class.prepend(self) if (RUBY_VERSION.split('.').map(&:to_i) <=> [3, 4]) >= 0
+    # Wraps the method itself, beneath any prepended modules. With a module of ours in front, a later hook
+    # that uses `alias_method` would overflow the stack.
+    def self.install(process)
+      owner = process.singleton_class
+      plain = process.method(:_fork)
+      plain = plain.super_method until plain.owner == owner
+      owner.remove_method(:_fork)
+      owner.define_method(:_fork) { ForkWait.after_look_ups(&plain) }
+    end
+
+    install(Process) if Process.respond_to?(:_fork) && (RUBY_VERSION.split('.').map(&:to_i) <=> [3, 4]) >= 0
   end
 end
