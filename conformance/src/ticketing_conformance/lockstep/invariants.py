@@ -9,6 +9,8 @@ from ticketing_conformance.lockstep.service import Service
 
 _LEAST_RUNNING_MS = 250
 """The time that a stalled call must have run for before it blames a healthy server."""
+_UNNOTICED_MS = 100
+"""A timer that is at most this late counts as no stall, because Ruby and C measure only that."""
 
 
 class Invariants:
@@ -33,7 +35,10 @@ class Invariants:
             require(is_in_time, f"{call.verb} outlasts its limit")
         elif outcome in ("timeout", "connection") and not self._may_blame_server(call):
             ran_ms = took_ms - call.stalled_ns / NS_PER_MS
-            require(ran_ms >= _LEAST_RUNNING_MS, f"{call.verb} blames the server for a stall")
+            timers_ms = filter(None, (call.wait_ms, call.limit_ms))
+            is_unnoticed = any(0 <= took_ms - it <= _UNNOTICED_MS for it in timers_ms)
+            is_fair = ran_ms >= _LEAST_RUNNING_MS or is_unnoticed
+            require(is_fair, f"{call.verb} blames the server for a stall")
 
     def _may_blame_server(self, call: Call) -> bool:
         # Only `open` gives up after one broken connection.

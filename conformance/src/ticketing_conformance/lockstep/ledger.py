@@ -31,6 +31,8 @@ class Ticket:
     state: str = "held"
     expires_ns: int = 0
     is_used: bool = False
+    release: Call | None = None
+    """The latest release that didn't join an earlier one."""
 
 
 @dataclass

@@ -94,9 +94,14 @@ class Program:
             self._driver.tell("look", ticket.id)
             has_expired = ticket.state == "held" and ticket.expires_ns <= self._driver.now_ns
             is_late = has_expired or ticket.state == "lost"
-            self._call(
-                verb, ticket.id, *arguments, limit_ms=self._reply_timeout_ms, is_late=is_late
-            )
+            joined = ticket.release if verb == "release" else None
+            if joined and joined.outcome:
+                joined = None
+            # A release ends with the one that it joins, whose limit a stall may have prolonged.
+            limit_ms = None if joined and joined.stalled_ns else self._reply_timeout_ms
+            call = self._call(verb, ticket.id, *arguments, limit_ms=limit_ms, is_late=is_late)
+            if verb == "release":
+                ticket.release = joined or call
 
     def _call(
         self,
@@ -105,14 +110,15 @@ class Program:
         limit_ms: int | None,
         wait_ms: int = 0,
         is_late: bool = False,
-    ) -> None:
+    ) -> Call | None:
         is_opening = any(call.verb == "open" for call in self._ledger.pending_calls())
         if is_opening and verb != "close":
-            return  # The program doesn't have its client yet.
+            return None  # The program doesn't have its client yet.
         call_id = str(len(self._ledger.calls) + 1)
         now_ns = self._driver.now_ns
         self._ledger.calls[call_id] = Call(call_id, verb, now_ns, limit_ms, wait_ms, is_late)
         self._driver.tell(verb, call_id, *arguments)
+        return self._ledger.calls[call_id]
 
     def _record(self, effects: list[Effect]) -> None:
         have_tickets_changed = False
