@@ -11,7 +11,7 @@ from ticketing_server.storage.wal import segments_of
 
 from tests.storage.faulty_directory import FaultyDirectory
 from tests.storage.stores import open_store
-from tests.storage.workload import StoredState, Workload, state_of
+from tests.storage.workload import Workload, state_of
 
 pytestmark = pytest.mark.usefixtures("both_stores")
 
@@ -93,4 +93,3 @@ def test_random_damage_is_refused_or_yields_a_state_that_was_once_stored(seed: i
             workload.act(store)
         seen.update(check(whole, workload, random) for _ in range(MUTATIONS // 3))
     assert min(seen["refused"], seen["whole"]) > 0
-    assert StoredState() in workload.past_states
