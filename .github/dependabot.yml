@@ -8,9 +8,16 @@ updates:
       actions: { patterns: ["*"] }
 
   - package-ecosystem: cargo
-    directories: [/server/engine, /clients/rust]
+    directories: [/server/engine]
     schedule: { interval: monthly }
     # ticketingd contains its indirect dependencies too.
+    allow: [{ dependency-type: all }]
+    groups:
+      crates: { patterns: ["*"] }
+
+  - package-ecosystem: cargo
+    directories: [/clients/rust]
+    schedule: { interval: monthly }
     allow: [{ dependency-type: all }]
     # The client's users keep its wide ranges.
     versioning-strategy: lockfile-only

@@ -9,13 +9,17 @@ defaults:
   run: { shell: bash }
 jobs:
   checks:
+    strategy:
+      fail-fast: false
+      matrix:
+        level: [full, before-release]
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/toolchains
-        with: { level: before-release }
-      - run: ./nox -s before-release
+        with: { level: "${{ matrix.level }}" }
+      - run: ./nox -s ${{ matrix.level }}
 
   packages:
     runs-on: ubuntu-24.04
@@ -26,7 +30,7 @@ jobs:
       - run: ./nox -s release -- check ${TAG:+"$TAG"}
         env:
           TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
-      - run: ./nox -s tests packages
+      - run: ./nox -s packages
       - run: mkdir packages/sbom
       - uses: anchore/sbom-action@v0
         with:

@@ -168,6 +168,12 @@ def test_dependabot_watches_folders_that_have_its_manifests() -> None:
     assert watched > set(ROOT.glob(".github/actions/*/action.yml"))
 
 
+def test_dependabot_keeps_only_the_clients_ranges() -> None:
+    updates = yaml.safe_load((ROOT / ".github/dependabot.yml").read_text())["updates"]
+    kept = [it["directories"] for it in updates if it.get("versioning-strategy") == "lockfile-only"]
+    assert kept == [["/clients/rust"]]
+
+
 def test_the_workflow_publishes_every_package() -> None:
     text = (ROOT / ".github/workflows/release.yml").read_text("utf-8")
     matrix = yaml.safe_load(text)["jobs"]["publish"]["strategy"]["matrix"]["include"]
@@ -175,9 +181,11 @@ def test_the_workflow_publishes_every_package() -> None:
     assert published == {name for name in RECIPES if RECIPES[name].publish}
 
 
-def test_nothing_is_published_before_every_dry_run_has_passed() -> None:
+def test_nothing_is_published_before_every_check_and_dry_run_has_passed() -> None:
     jobs = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text("utf-8"))["jobs"]
     assert set(jobs["publish"]["needs"]) == {"checks", "dry-run", "downloads"}
+    assert jobs["checks"]["strategy"]["matrix"] == {"level": ["full", "before-release"]}
+    assert jobs["checks"]["steps"][-1] == {"run": "./nox -s ${{ matrix.level }}"}
     assert jobs["publish"]["if"] == "github.event_name == 'push'"
     assert jobs["announce"]["needs"] == "publish"
     assert jobs["dry-run"]["env"]["DRY_RUN"]
