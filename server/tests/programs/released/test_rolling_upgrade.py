@@ -21,6 +21,7 @@ from ticketing_server.testing import make_certificates
 
 from tests.patience import wait_until_ready
 from tests.programs.marks import only_python, releases
+from tests.programs.released.load import LEASE_S, Load
 from tests.programs.servers import (
     PYTHON,
     Cluster,
@@ -32,7 +33,6 @@ from tools.builds import released
 
 pytestmark = only_python("It chooses its programs itself, and ticketingd is among them.")
 
-LEASE_S = 3_600
 PROTOCOL_VERSIONS = dict.fromkeys(released.COMMITS, 5) | {"cab426a": 4}
 OLD, NATIVE, REFERENCE = "released", "ticketingd", "python"
 
@@ -110,34 +110,6 @@ def nodes(tmp_path: Path, commit: str, new: str, has_tls: bool) -> Iterator[Node
     with Nodes(tmp_path, commit, new, has_tls=has_tls) as made:
         made.start()
         yield made
-
-
-class Load:
-    """Clients that take turns with one key, and check that they do."""
-
-    def __init__(self) -> None:
-        self.tokens = [0]
-        self.is_held = False
-        self.tasks: list[asyncio.Task[None]] = []
-        self.pause = asyncio.Lock()
-
-    async def work(self, client: ticketing.Client) -> None:
-        while True:
-            async with self.pause:
-                pass
-            async with client.acquire("turns", lease=LEASE_S) as ticket:
-                assert not self.is_held
-                assert ticket.token > self.tokens[-1]
-                self.is_held = True
-                self.tokens.append(ticket.token)
-                await asyncio.sleep(0.01)
-                self.is_held = False
-
-    async def goes_on(self) -> None:
-        goal = len(self.tokens) + 10
-        while len(self.tokens) < goal:
-            done, _ = await asyncio.wait(self.tasks, timeout=0.05)
-            assert not done, [task.exception() for task in done]
 
 
 async def upgrade(nodes: Nodes, stack: AsyncExitStack) -> None:
