@@ -71,6 +71,7 @@ not_in_nav: |
   /docs/deploying.md
   /docs/operate/move.md
   /docs/operating.md
+  /docs/relays.md
   /clients/*/CHANGELOG.md
 
 nav:
@@ -114,16 +115,17 @@ nav:
       - docs/server.md
       - docs/cluster.md
       - docs/load-balancers.md
-      - docs/relays.md
       - docs/kubernetes.md
       - docs/deploy.md
       - docs/checklist.md
+      - docs/python-server.md
   - Maintain:
       - Secrets and TLS:
           - docs/operate/secrets.md
           - docs/operate/tls.md
       - Nodes and their data:
           - docs/operate/backup.md
+          - docs/operate/disasters.md
           - docs/operate/upgrade.md
           - docs/operate/nodes.md
           - docs/operate/grow.md
@@ -163,6 +165,8 @@ nav:
       - Internals:
           - docs/internals/README.md
           - docs/internals/reasons.md
+          - docs/internals/relays.md
+          - docs/internals/timing.md
           - server/README.md
           - server/engine/ticketingd/README.md
           - The Rust workspace: server/engine/README.md

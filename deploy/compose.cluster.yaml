@@ -6,7 +6,7 @@
 #   echo TICKETING_PROGRAM=ticketingd >> .env.cluster
 #   docker compose --env-file .env.cluster --file compose.cluster.yaml up --build --detach --wait
 #
-# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/upgrade.md first.
+# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/python-server.md first.
 #
 # Clients connect to ticketing://127.0.0.1:5225,127.0.0.1:5235,127.0.0.1:5245. Nodes redirect clients to the addresses after each "/"
 # in TICKETING_CLUSTER. If your clients run in other containers, change these addresses to node0:5225, node1:5225 and node2:5225.
@@ -16,7 +16,7 @@
 #   compose() { docker compose --env-file .env.cluster --file compose.cluster.yaml "$@"; }
 #   (umask 077; compose exec -T node0 ticketingd admin snapshot - > backup.snap)
 #
-# To recover or restore, set GRACE and TOKEN as docs/operate/backup.md says. Stop all nodes, and define a function for a node's volume:
+# To recover or restore, set GRACE and TOKEN as docs/operate/disasters.md says. Stop all nodes, and define a function for a node's volume:
 #
 #   compose stop
 #   on_volume() { compose run --rm -T "$1" admin "${@:2}" --data-dir /var/lib/ticketing/data; }

@@ -4,13 +4,13 @@
 #   echo TICKETING_PROGRAM=ticketingd >> .env
 #   docker compose up --detach --wait
 #
-# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/operate/upgrade.md first.
+# To run ticketing-server, leave TICKETING_PROGRAM out. The tickets survive a change of the program, but read docs/python-server.md first.
 #
 # To take a backup of ticketingd:
 #
 #   (umask 077; docker compose exec -T ticketing ticketingd admin snapshot - > backup.snap)
 #
-# To restore it, set GRACE and TOKEN as docs/operate/backup.md says. The server starts only if the restore has succeeded.
+# To restore it, set GRACE and TOKEN as docs/operate/disasters.md says. The server starts only if the restore has succeeded.
 #
 #   docker compose stop
 #   docker compose run --rm -T ticketing admin set-aside --data-dir /var/lib/ticketing/data --yes

@@ -2,7 +2,7 @@
 # the image of ticketing-server, also set "command" to [sleep, infinity], and write ticketing-admin in place of /ticketingd admin.
 # These commands assume that the release and the namespace are called ticketing. On OpenShift, delete the three lines that end in 10001.
 #
-# Read docs/operate/backup.md first, and set GRACE and TOKEN as it says. In the root of your clone, stop all nodes, and define a function
+# Read docs/operate/disasters.md first, and set GRACE and TOKEN as it says. In the root of your clone, stop all nodes, and define a function
 # that runs an admin command on the volume of one slot:
 #
 #   k() { kubectl --namespace ticketing "$@"; }

@@ -113,28 +113,13 @@ def headline(results: Sequence[Result]) -> list[str]:
 
     rate, _ = medians(rows["steady-0"])
     mb = table.number(rows["steady-0"].side(OURS, itemgetter("mb")).most)
-    single_rate, _ = medians(rows["ticketingd-disk"])
-    single_mb, _ = medians(rows["ticketingd-disk"], itemgetter("mb"))
-    full_rate, _ = medians(rows["steady-1000000"])
-    full_mb = table.number(rows["steady-1000000"].side(OURS, itemgetter("mb")).most)
     many, lone = charted_beside_etcd("64 callers"), charted_beside_etcd("1 caller")
-    ordinary_rate, _ = medians(many)
     claims = (
-        "**If eight callers compete for one key on three nodes,** the longest wait is"
-        f" {longest_wait(OURS)} ms. It is {longest_wait('zookeeper')} ms with ZooKeeper,"
-        f" {longest_wait('etcd')} ms with etcd, and {longest_wait('redlock')} ms with Redlock.",
-        "**With 64 ordinary callers,** each making one request at a time, three `ticketingd` serve"
-        f" {ordinary_rate} pairs a second. That is {times(many)} as etcd. For one caller, they are"
-        f" {times(lone)}.",
-        "**Beside etcd on a slower disk,** such as a cloud disk, they are"
-        f" {times(rows['ticketingd-cluster-slow-64'])} with 64 callers, and"
-        f" {times(rows['ticketingd-cluster-slow-1'])} with one.",
-        "**With 3,200 pipelined requests, no TLS and an otherwise empty table,** one durable"
-        f" `ticketingd` serves {single_rate} requests a second, in {single_mb} MB.",
-        f"**Under that load, three nodes** serve {rate} requests a second, in at most {mb} MB each."
-        f" On this host, that is {times(rows['steady-0'])} as one {rows['steady-0'].peer} without a"
-        f" disk. While a million other locks are held, they serve {full_rate}, in {full_mb} MB"
-        " each.",
+        "If eight callers compete for one key on three nodes, the longest wait is"
+        f" {longest_wait(OURS)} ms, and with etcd {longest_wait('etcd')} ms.",
+        f"Beside etcd, three nodes are {times(many)} with 64 callers, and {times(lone)} with one.",
+        "With 3,200 pipelined requests, no TLS and an otherwise empty table, three nodes serve"
+        f" {rate} requests a second, in at most {mb} MB each.",
     )
     items = (
         textwrap.fill(each, 140, initial_indent="- ", subsequent_indent="  ") for each in claims
@@ -177,7 +162,7 @@ def publish(paths: Sequence[Path], root: Path = ROOT) -> None:
     if results:
         whole = _merged(root / PUBLISHED, saved, is_new_host=bool(names - set(SEPARATE)))
         texts[PUBLISHED] = _as_text(whole)
-        if {"steady-0", "ticketingd-disk"} <= whole.rounds.keys():  # The claims need both runs.
+        if {"steady-0", table.EVERYDAY} <= whole.rounds.keys():  # The claims need both runs.
             texts[PAGE] = filled(texts[PAGE], {"machine": table.facts(whole.hosts[0])})
             claims = {"headline": headline(whole.results())}
             texts[README] = filled((root / README).read_text("utf-8"), claims)

@@ -91,8 +91,8 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "the longest wait is 2.00 ms. It is 8.00 ms with ZooKeeper" in claims
-    assert "serve 4,000 pairs a second. That is 4.0 times as fast as etcd." in claims
+    assert "the longest wait is 2.00 ms, and with etcd 8.00 ms." in claims
+    assert "three nodes are 4.0 times as fast with 64 callers" in claims
     assert "serve 4,000 requests a second, in at most 0.250 MB" in claims
     assert chart.count(">4,000<") == 3
 
@@ -100,21 +100,17 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
 def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
     page.publish([save(root / "one.json", 1)], root)
     claims = " ".join(texts(root)[1].split())
-    assert "For one caller, they are about as fast." in claims
-    assert "they are about as fast with 64 callers, and about as fast with one." in claims
+    assert "are about as fast with 64 callers, and about as fast with one." in claims
 
 
-def test_the_claims_about_etcd_come_from_the_chart_and_the_slower_disk(root: Path) -> None:
+def test_the_claims_about_etcd_come_from_the_chart(root: Path) -> None:
     run = json.loads((root / "four.json").read_text())
     rounds = {figure["name"]: figure["rounds"][0] for figure in run["figures"]}
     rounds["everyday"]["etcd"] |= {"64 callers": 500, "1 caller": 800}
-    rounds["ticketingd-cluster-slow-64"][OURS] = side(3)
-    rounds["ticketingd-cluster-slow-1"][OURS] = side(2)
     (root / "mixed.json").write_text(json.dumps(run))
     page.publish([root / "mixed.json"], root)
     claims = " ".join(texts(root)[1].split())
-    assert "8.0 times as fast as etcd. For one caller, they are 5.0 times as fast." in claims
-    assert "3.0 times as fast with 64 callers, and 2.0 times as fast with one." in claims
+    assert "8.0 times as fast with 64 callers, and 5.0 times as fast with one." in claims
 
 
 def test_a_new_run_leaves_nothing_of_the_old_one(root: Path) -> None:
@@ -139,10 +135,7 @@ def test_a_run_of_some_tables_replaces_only_those(root: Path) -> None:
     changed = set(after[0].splitlines()) - set(before[0].splitlines())
     assert len(changed) == len(names)
     assert all("| 2,000 / 1,000 |" in row for row in changed)
-    claims = " ".join(after[1].split())
-    assert "one durable `ticketingd` serves 2,000 requests a second, in 0.500 MB" in claims
-    assert "three nodes** serve 4,000 requests a second" in claims
-    assert after[2] == before[2]
+    assert after[1:] == before[1:]
     page.publish([root / page.PUBLISHED], root)
     assert texts(root) == after
 

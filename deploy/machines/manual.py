@@ -84,8 +84,8 @@ def wait_until_ready(*machines: Machine) -> None:
 
 
 def choose_grace_and_token(token: int) -> str:
-    """Return backup.md's variables for a restore, after a database has stored `token`."""
-    (block,) = blocks("backup.md#choose-the-grace-and-the-lowest-token")
+    """Return disasters.md's variables for a restore, after a database has stored `token`."""
+    (block,) = blocks("disasters.md#choose-the-grace-and-the-lowest-token")
     return re.sub(r"(?<=\(\()\d+", str(token), block)
 
 

@@ -59,8 +59,8 @@ def test_a_new_cluster_survives_a_reboot_a_power_cut_and_a_restore_onto_a_mounte
     tokens.append(client.take("fourth"))
 
     a.run(*blocks("backup.md#take-a-backup"))
-    stop, restore, start = blocks("backup.md#restore-a-backup")
-    (find,) = blocks("backup.md#find-the-data-directory")
+    stop, restore, start = blocks("disasters.md#restore-a-backup")
+    (find,) = blocks("disasters.md#find-the-data-directory")
     on_each(machines, lambda machine: machine.run(find + stop))
     a.run(*blocks("nodes.md#use-another-data-directory"))
     edit(a, data_dir="/srv/locks")

@@ -50,7 +50,7 @@ groups:
             running ({{ $labels.reason }}).
           description: >-
             The pause needs to last only as long as your clients' longest lease. With a data directory, a restart doesn't shorten it:
-            stop all nodes, and run ticketingd admin recover with a shorter --restart-grace, as docs/operate/backup.md describes. If
+            stop all nodes, and run ticketingd admin recover with a shorter --restart-grace, as docs/operate/disasters.md describes. If
             the reason is restart_grace and this server isn't new, it has lost its tickets.
           runbook_url: https://github.com/ticketing-project/ticketing/blob/main/docs/operate/troubleshooting.md#grants-are-paused
       - alert: TicketingNotReady

@@ -197,7 +197,7 @@ const GROUPS = [
           [DAEMON, DAEMON, "Recommended. One small binary."],
           [REFERENCE, REFERENCE, "In Python. It also has gRPC and protocol version 3."],
         ],
-        hint: () => "Either opens the other's data. Before you change a running server, read docs/operate/upgrade.md.",
+        hint: () => "Either opens the other's data. Before you change a running server, read docs/python-server.md.",
         applies: (plan) => !plan.isMemory,
       },
     ],

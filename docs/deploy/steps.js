@@ -254,7 +254,7 @@ function composeAdminStep(plan) {
     text:
       `Admin commands run in a container of their own, with the volumes of ${plan.isCluster ? "a node, here node 0" : "the server"}.` +
       ` To restore or recover, stop ${plan.isCluster ? "all nodes" : "the server"} with “docker compose stop”, and define the function below.` +
-      ` Then follow docs/operate/backup.md, with “admin” in place of “ticketingd admin”, and ${SERVER.imageData} as the data directory.`,
+      ` Then follow docs/operate/disasters.md, with “admin” in place of “ticketingd admin”, and ${SERVER.imageData} as the data directory.`,
     blocks: [
       ...(plan.hasAdmin ? [{ id: "backup", name: "Backup of the running server", lines: backup }] : []),
       { id: "admin", name: "Shell function for admin commands", lines: ["admin() {", `${run.join("\n")} "$@"`, "}"] },

@@ -1,4 +1,4 @@
-"""The steps of docs/operate/backup.md that several runbooks share."""
+"""The steps of docs/operate/disasters.md that several runbooks share."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from contextlib import closing
 from hosts import Host, Site
 from runbooks import Reader
 
-CHOOSE = "backup.md#choose-the-grace-and-the-lowest-token"
-RESTORE = "backup.md#restore-a-backup"
-RECOVER = "backup.md#when-a-majority-is-lost"
+CHOOSE = "disasters.md#choose-the-grace-and-the-lowest-token"
+RESTORE = "disasters.md#restore-a-backup"
+RECOVER = "disasters.md#when-a-majority-is-lost"
 HOUR_OF_TOKENS = 3_600_000 << 20
 
 

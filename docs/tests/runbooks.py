@@ -3,7 +3,7 @@
 A test says with `follows` which sections it is responsible for. It must run each of their code
 blocks.
 
-Every section runs on ticketingd. At least one test of each page also runs on ticketing-server.
+Every section runs on ticketingd. Each page but upgrade.md also has a test on ticketing-server.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ from tools.testing.code_blocks import code_blocks
 PAGES = (
     *(
         ROOT / "docs" / name
-        for name in ("server.md", "cluster.md", "load-balancers.md", "ports.md", "logs.md")
+        for name in (
+            *("server.md", "cluster.md", "checklist.md", "python-server.md"),
+            *("load-balancers.md", "ports.md", "logs.md"),
+        )
     ),
     *sorted(set(ROOT.glob("docs/operate/*.md")) - {ROOT / "docs/operate/move.md"}),  # a redirect
 )
@@ -34,7 +37,9 @@ NEED_SYSTEMD = {
     "upgrade.md#switch-to-the-packages-unit",
 }
 """The sections that `deploy/machines` follows instead, because they need real systemd."""
-FIND_DATA_DIR = "backup.md#find-the-data-directory"
+INSTALL = "python-server.md#install"
+"""The section that `test_snippets.py` follows instead, in a new home directory."""
+FIND_DATA_DIR = "disasters.md#find-the-data-directory"
 """The step that a reader takes before any block that needs its variable."""
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from hosts import REFERENCE
-from runbooks import NEED_SYSTEMD, PAGES, Reader, sections
+from runbooks import INSTALL, NEED_SYSTEMD, PAGES, Reader, sections
 from ticketing_server.settings.table import SETTINGS
 
 from tools.builds.environments import ROOT
@@ -42,12 +42,13 @@ def test_every_page_has_a_test_with_the_python_server() -> None:
         if mark.args[:1] == ("site",) and any(it.program == REFERENCE for it in mark.args[1])
         for section in test.sections
     }
-    assert met == {page.name for page in PAGES}
+    # The page on upgrades is about ticketingd alone.
+    assert met == {page.name for page in PAGES} - {"upgrade.md"}
 
 
 def test_every_section_has_a_test() -> None:
     followed = {section for test in following_tests() for section in test.sections}
-    assert set(sections()) == followed | NEED_SYSTEMD
+    assert set(sections()) == followed | NEED_SYSTEMD | {INSTALL}
     on_machines = "".join(path.read_text() for path in ROOT.glob("deploy/machines/test_*.py"))
     assert [name for name in NEED_SYSTEMD if f'{name}"' not in on_machines] == []
 
@@ -65,6 +66,7 @@ def test_every_flag_and_variable_in_a_sentence_exists() -> None:
     commands += [[server], [server, "certificates"]]
     helps = [subprocess.check_output([*words, "--help"], text=True) for words in commands]
     known = set(FLAG_OR_VARIABLE.findall(" ".join(helps))) | {setting.env for setting in SETTINGS}
+    known |= {"TICKETING_URL", "--now"}  # They belong to the clients and to systemctl.
 
     prose = re.sub(r"```.*?```", "", "".join(sections().values()), flags=re.DOTALL)
     named = set(FLAG_OR_VARIABLE.findall(" ".join(re.findall(r"`([^`]+)`", prose))))

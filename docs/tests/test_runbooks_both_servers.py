@@ -10,10 +10,10 @@ from recovery_steps import RESTORE, choose
 from runbooks import Reader, follows, starts_with_reference
 
 pytestmark = pytest.mark.slow
-THERE, BACK = "upgrade.md#move-to-ticketingd", "upgrade.md#move-back"
+THERE, BACK = "python-server.md#move-to-ticketingd", "python-server.md#move-back"
 SWITCH = "upgrade.md#switch-to-the-packages-unit"
-VERSION_3, TOOLS = "upgrade.md#clients-of-protocol-version-3", "upgrade.md#tools"
-CERTIFICATES, LIMITS = "upgrade.md#settings-and-certificates", "upgrade.md#limits"
+VERSION_3, TOOLS = "python-server.md#clients-of-protocol-version-3", "python-server.md#tools"
+CERTIFICATES, LIMITS = "python-server.md#settings-and-certificates", "python-server.md#limits"
 BACKUP = "backup.md#take-a-backup"
 ADMIN_SECRET = "/etc/ticketing/admin-secret"
 GRPC_CALL = f"""
@@ -94,7 +94,16 @@ def test_a_durable_server_keeps_its_tickets_in_both_directions(
 
 
 @starts_with_reference
-@follows("upgrade.md#move-between-the-servers", LIMITS, THERE, BACK)
+@follows(
+    "python-server.md",
+    "python-server.md#when-to-choose-it",
+    "python-server.md#what-differs",
+    "python-server.md#move-between-the-servers",
+    "python-server.md#swap-the-image",
+    LIMITS,
+    THERE,
+    BACK,
+)
 def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Reader) -> None:
     hosts = [site.add(slot) for slot in range(3)]
     for host in hosts:
@@ -145,7 +154,7 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
 
 @starts_with_reference
 @follows(
-    "upgrade.md#check-first",
+    "python-server.md#check-first",
     VERSION_3,
     TOOLS,
     CERTIFICATES,

@@ -25,12 +25,12 @@ from runbooks import (
 )
 
 pytestmark = pytest.mark.slow
-UNDO = "backup.md#undo-a-stop"
-SET_BACK = "backup.md#if-a-single-server-was-set-back"
+UNDO = "disasters.md#undo-a-stop"
+SET_BACK = "disasters.md#if-a-single-server-was-set-back"
 
 
 @on(EMERGENCY)
-@follows("backup.md", FIND_DATA_DIR, CHOOSE, RESTORE)
+@follows("backup.md", "disasters.md", FIND_DATA_DIR, CHOOSE, RESTORE)
 def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     site: Site, reader: Reader
 ) -> None:
@@ -64,7 +64,7 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
 
 
 @on(EMERGENCY, Setup(REFERENCE, has_mount=True))
-@follows(RECOVER, "backup.md#shorten-a-pause")
+@follows(RECOVER, "disasters.md#shorten-a-pause")
 def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: Reader) -> None:
     a, b, c = hosts = site.cluster()
     highest = site.take("held") + HOUR_OF_TOKENS
@@ -177,7 +177,7 @@ def test_an_old_majority_exits_once_its_successor_has_granted(site: Site, reader
     assert site.is_refused("granted-by-the-successor")
 
 
-@follows("backup.md#if-the-old-nodes-return", UNDO)
+@follows("disasters.md#if-the-old-nodes-return", UNDO)
 def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
     a, b, c = site.cluster()
     choose(reader, c, site.take("held"), grace="0s")

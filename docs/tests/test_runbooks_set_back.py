@@ -11,10 +11,10 @@ from recovery_steps import HOUR_OF_TOKENS, choose, files_of, pause_s
 from runbooks import EMERGENCY, Reader, follows, on
 
 pytestmark = pytest.mark.slow
-CONFLICT = "nodes.md#if-the-leader-lacks-committed-entries"
+CONFLICT = "disasters.md#if-the-leader-lacks-committed-entries"
 DIFFER = "troubleshooting.md#replicas-differ"
-RECOVER = "nodes.md#recover-from-a-difference"
-REPLACE = "nodes.md#replace-the-nodes-that-differ"
+RECOVER = "disasters.md#recover-from-a-difference"
+REPLACE = "disasters.md#replace-the-nodes-that-differ"
 ATTEMPTS = 10
 GROW_LOG = """python -c '
 import ticketing.sync

@@ -67,7 +67,9 @@ def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     (python,) = blocks("server/README.md", "sh")
     (table,) = blocks("server/engine/README.md", "sh")
     # deploy/machines installs the package and the archive, and runs the container.
-    build, _package, install, _container = blocks("docs/install.md", "sh")
+    build, _package, command, _container = blocks("docs/install.md", "sh")
+    install = f"{command}/usr/local/bin/ticketing --help\n"
+    install += blocks("docs/python-server.md", "sh")[0]
     # A folder of the test stands in for those that only root may write to.
     (system := tmp_path / "system").mkdir()
     install = install.replace("/usr/local/bin", str(system)).replace("/opt/", f"{system}/opt-")
