@@ -22,6 +22,12 @@ COMMITS = (
     "5786e1ec",
 )
 """The released commits, oldest first."""
+BUILT = (*COMMITS[:2], COMMITS[-1])
+"""The releases whose clients are built, and whose APIs are compared with today's.
+
+They are the only one of protocol 4, the first of protocol 5, and the newest, whose API contains
+those of the releases before it.
+"""
 REUSING = ("5786e1ec",)
 """The releases that changed no stored format and added no name or call."""
 RECORDED = tuple(commit for commit in COMMITS if commit not in REUSING)

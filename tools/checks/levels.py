@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from tools.builds import released_ticketingd
 from tools.builds.environments import ROOT
-from tools.builds.released import COMMITS
+from tools.builds.released import BUILT, COMMITS
 from tools.builds.toolchains import PYTHONS
 from tools.builds.versions import lacks
 from tools.checks import samples
@@ -231,7 +231,8 @@ def lint() -> Iterator[Part]:
         "kubernetes-validate --strict deploy/kubernetes.yaml deploy/kubernetes-admin.yaml",
     )
     scripts = " ".join(f"deploy/package/{name}" for name in PACKAGE_SCRIPTS)
-    yield run("lint/shell", f"shellcheck nox clients/test-server.sh {scripts}", needs="shellcheck")
+    shared = "clients/test-server.sh clients/released.sh"
+    yield run("lint/shell", f"shellcheck nox {shared} {scripts}", needs="shellcheck")
     yield run("lint/workflows", "actionlint", needs="actionlint")
     form = ("python -m tools.generate.deploy_page", f"{TSC} --project docs/deploy")
     yield generated("lint/form", *form, needs=str(ROOT / TSC))
@@ -264,8 +265,9 @@ def _servers() -> Iterator[Part]:
 
 
 def _beside_releases(suffix: str, commits: Sequence[str]) -> Iterator[Part]:
-    yield released_clients(f"compatibility/ticketingd{suffix}", commits, ON_TICKETINGD)
-    yield released_clients(f"compatibility/clients{suffix}", commits[:1])
+    built = [it for it in commits if it in BUILT]
+    yield released_clients(f"compatibility/ticketingd{suffix}", built, ON_TICKETINGD)
+    yield released_clients(f"compatibility/clients{suffix}", built[:1])
     yield released_servers(f"compatibility/server{suffix}", commits)
     yield from task_parts("api", commits=commits, suffix=suffix)
 

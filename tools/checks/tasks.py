@@ -11,7 +11,7 @@ from pathlib import Path
 from ticketing_conformance.adapters.languages import expand, load_languages
 
 from tools.builds.environments import ROOT
-from tools.builds.released import COMMITS, folder_of, recorded_as
+from tools.builds.released import BUILT, COMMITS, folder_of, recorded_as
 from tools.checks.runner import REPORTS, Part
 
 TASKS = ("tests", "slow", "fuzz", "lint", "packages", "api")
@@ -32,7 +32,7 @@ def task_parts(
         commands = [
             expand(each) for command in tasks[task] for each in _per_release(command, commits)
         ]
-        if any("{released}" in word for command in tasks[task] for word in command):
+        if task == "api":
             commands.insert(0, [sys.executable, "-m", "tools.builds.released"])
         variables = load_languages()[language].environment if language else {}
         has_tests = task in ("tests", "slow")
@@ -48,13 +48,17 @@ def task_parts(
 
 
 def _per_release(command: list[str], commits: Sequence[str]) -> list[tuple[str, ...]]:
-    """Return the command once for each released commit if it names `{released}`, or else once."""
+    """Return the command once for each built release if it names `{released}`, or else once."""
 
     def filled(word: str, commit: str) -> str:
         word = word.replace("{released}", str(folder_of(commit)))
         return word.replace("{recorded}", recorded_as(commit))
 
-    return list(dict.fromkeys(tuple(filled(word, it) for word in command) for it in commits))
+    if command[-1] == "{all_releases}":
+        pairs = (filled(word, it) for it in commits for word in ("{released}", "{recorded}"))
+        return [(*command[:-1], *pairs)]
+    built = (it for it in commits if it in BUILT)
+    return list(dict.fromkeys(tuple(filled(word, it) for word in command) for it in built))
 
 
 @cache

@@ -1,8 +1,9 @@
 """Runs conformance cases with one side from a released commit and the other from this clone.
 
 `clients` tests the released clients, with their own adapters and cases, against today's server.
-`server` tests today's clients against the released server. Each runs once for
-every released commit, or for the one in `--commit`. Further options go to the harness.
+`server` tests today's clients against the released server. `clients` runs for each release in
+`BUILT`, and `server` for every release, unless `--commit` names one. Further options go to the
+harness.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from pathlib import Path
 from ticketing_spec.model import read_spec
 
 from tools.builds.environments import ROOT
-from tools.builds.released import COMMITS, export
+from tools.builds.released import BUILT, COMMITS, export
 
 COMMON_CASES = (
     "mixed/queue-in-order",
@@ -72,7 +73,8 @@ def main() -> int:
     parser.add_argument("--commit", choices=COMMITS, help="test only this released commit")
     options, rest = parser.parse_known_args()
     status = 0
-    for commit in [options.commit] if options.commit else COMMITS:
+    usual = BUILT if options.side == "clients" else COMMITS
+    for commit in [options.commit] if options.commit else usual:
         print(f"the released {options.side} of {commit}:", flush=True)
         words, variables = SIDES[options.side](export(commit))
         words += [f"--case={case}" for case in COMMON_CASES]

@@ -39,13 +39,15 @@ def main() -> str | None:
         "GITHUB_REPOSITORY": f"{name}/ticketing",
         "TICKETING_TEST_SERVER": shlex.join([sys.executable, "-m", "ticketing_server"]),
     }
+    released = str(export(COMMITS[-1]))
     checks = [
         [sys.executable, "-m", "tools.release", "check"],
         *(
             ["go", "mod", "tidy", "-C", it, "-diff"]
             for it in ("clients/go", "clients/go/gocronlock")
         ),
-        ["clients/go/check-api.sh", str(export(COMMITS[-1])), recorded_as(COMMITS[-1])],
+        ["clients/go/check-api.sh", released],
+        ["clients/go/run-released.sh", released, recorded_as(COMMITS[-1])],
     ]
     failed = []
     with tempfile.TemporaryDirectory() as clone:

@@ -2,7 +2,7 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
          xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
-  <!-- The libraries with which ../check-api.sh compiles and runs a release's programs. -->
+  <!-- The libraries with which ../run-released.sh compiles and runs a release's programs. -->
   <modelVersion>4.0.0</modelVersion>
 
   <parent>

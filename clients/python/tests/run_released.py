@@ -1,6 +1,7 @@
-"""Runs a release's examples and programs against that release, and against today's client.
+"""Runs the releases' examples and programs against their release, and against today's client.
 
-Usage: python run_released.py RELEASED_CLIENT_FOLDER COMMIT, where the program is named after COMMIT
+Usage: python run_released.py CLONE COMMIT [CLONE COMMIT]...
+Each release's program is named after its COMMIT. Identical examples run once.
 """
 
 from __future__ import annotations
@@ -15,14 +16,18 @@ from ticketing_server.testing import ServerThread
 TESTS = Path(__file__).resolve().parent
 
 
-def main(released: Path, commit: str) -> None:
+def main(words: list[str]) -> None:
     """Raise an error if a program fails, or writes to standard error."""
-    application = TESTS / "released" / f"application_{commit}.py"
-    programs = [*sorted(released.glob("examples/*.py")), application]
+    programs = {}
+    for clone, commit in zip(words[::2], words[1::2], strict=True):
+        released = Path(clone, "clients/python").resolve()
+        application = TESTS / "released" / f"application_{commit}.py"
+        for program in (*sorted(released.glob("examples/*.py")), application):
+            programs[program.read_bytes()] = program, released
     with ServerThread() as server:
-        for client in (released, TESTS.parent):
-            variables = {"TICKETING_URL": server.url, "PYTHONPATH": str(client / "src")}
-            for program in programs:
+        for program, released in programs.values():
+            for client in (released, TESTS.parent):
+                variables = {"TICKETING_URL": server.url, "PYTHONPATH": str(client / "src")}
                 done = subprocess.run(
                     [sys.executable, "-B", program],
                     env=clean_environment() | variables,
@@ -33,8 +38,8 @@ def main(released: Path, commit: str) -> None:
                 )
                 if done.returncode or done.stderr:
                     sys.exit(f"{program} fails with the client in {client}:\n{done.stderr}")
-            print(f"{len(programs)} programs work with the client in {client}")
+    print(f"{len(programs)} programs work with their own release and with today's client")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]).resolve(), sys.argv[2])
+    main(sys.argv[1:] or sys.exit(__doc__))

@@ -1,9 +1,9 @@
 # frozen_string_literal: true
 
-# Runs a release's examples, and its program in `released/`, with today's client.
-# Usage: ruby run_released.rb CLONE COMMIT, where the program is named after COMMIT
+# Runs the releases' examples, and their programs in `released/`, with today's client.
+# Usage: ruby run_released.rb CLONE COMMIT [CLONE COMMIT]..., where each program is named after its COMMIT
 
-CLONE, COMMIT = ARGV.shift(2)
+CLONES, COMMITS = ARGV.shift(ARGV.size).each_slice(2).to_a.transpose
 require_relative 'helper'
 require 'open3'
 
@@ -16,12 +16,12 @@ class ReleasedTest < Minitest::Test
   end
 
   def test_the_examples
-    examples = Dir[File.join(CLONE, 'clients/ruby/examples/**/*.rb')]
-    refute_empty examples
-    examples.each { |example| assert_runs(example) }
+    examples = CLONES.map { |clone| Dir[File.join(clone, 'clients/ruby/examples/**/*.rb')] }
+    examples.each { |found| refute_empty found }
+    examples.flatten.uniq { |example| File.read(example) }.each { |example| assert_runs(example) }
   end
 
-  def test_the_program
-    assert_runs(File.join(__dir__, 'released', "#{COMMIT}.rb"))
+  def test_the_programs
+    COMMITS.uniq.each { |commit| assert_runs(File.join(__dir__, 'released', "#{commit}.rb")) }
   end
 end

@@ -1,7 +1,7 @@
-"""Builds and runs a release's examples, and its program in `released/`, with today's crate.
+"""Builds and runs the releases' examples, and their programs in `released/`, with today's crate.
 
-Usage: `run_released.py RELEASED_REPOSITORY COMMIT [CRATE]`. The program is named after COMMIT.
-To check the programs themselves, give the release's own crate as CRATE.
+Usage: `run_released.py [--own] CLONE COMMIT [CLONE COMMIT]...`. Each program is named after its
+COMMIT. `--own` takes the crate of the first release instead, to check the programs themselves.
 """
 
 from __future__ import annotations
@@ -34,15 +34,23 @@ def toml_string(path: Path) -> str:
     return json.dumps(str(path), ensure_ascii=False)
 
 
+def distinct_programs(words: list[str]) -> dict[str, Path]:
+    """Return the sources of these releases by a name for each program, without identical ones."""
+    found = {}
+    for clone, commit in zip(words[::2], words[1::2], strict=True):
+        examples = sorted(Path(clone).resolve().glob("clients/rust/examples/*.rs"))
+        if not examples:
+            raise SystemExit(f"{clone} has no Rust examples")
+        for source in (*examples, CRATE / "tests" / "released" / f"{commit}.rs"):
+            found[source.read_bytes()] = f"released-{Path(clone).name}-{source.stem}", source
+    return dict(found.values())
+
+
 def main() -> int:
     """Run each program against a server, and return 1 if one fails."""
-    released = Path(sys.argv[1]).resolve()
-    crate = Path(sys.argv[3]).resolve() if sys.argv[3:] else CRATE
-    sources = sorted(released.glob("clients/rust/examples/*.rs"))
-    if not sources:
-        raise SystemExit(f"{released} has no Rust examples")
-    sources.append(CRATE / "tests" / "released" / f"{sys.argv[2]}.rs")
-    programs = {f"released-{source.stem}": source for source in sources}
+    is_own = sys.argv[1] == "--own"
+    crate = Path(sys.argv[2], "clients/rust").resolve() if is_own else CRATE
+    programs = distinct_programs(sys.argv[1 + is_own :])
     manifest = MANIFEST.format(crate=toml_string(crate))
     for name, source in programs.items():
         manifest += f'[[bin]]\nname = "{name}"\npath = {toml_string(source)}\n'
