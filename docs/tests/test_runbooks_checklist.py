@@ -33,6 +33,10 @@ def test_a_cluster_meets_the_checklist(site: Site, reader: Reader) -> None:
     site.client_host.run("ticketing run default -- true")
     assert "lease" in site.client_host.run("ticketing run --lease 31s long -- true", code=64)
 
+    a.set(max_memory="1 gig")
+    assert "1 gig" in reader.run(restart, a, code=2)
+    a.page("/readyz")
+
     (find,) = reader.blocks(MACHINES)
     assert reader.run(find, a) == ""
     a.run("chmod o+r /etc/ticketing/secret /etc/ticketing/server.key")
