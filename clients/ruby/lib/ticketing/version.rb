@@ -2,5 +2,5 @@
 
 module Ticketing
   # The version of this gem.
-  VERSION = '0.10.0'
+  VERSION = '0.11.0'
 end
