@@ -206,3 +206,17 @@ test("REQ-RESEND-RELEASED: a lapsed copy counts if the server never closes the c
   rig.reply("not_held", { request_id: fields.request_id });
   assert.equal(outcome.value, undefined);
 });
+
+test("REQ-SCOPE-REPORT: a lapsed copy doesn't count if the program kept the client from reading", () => {
+  const rig = new Rig().ready(2);
+  const ticket = rig.hold("k", 7, { leaseMs: 60_000 });
+  rig.stall(7000);
+  const outcome = rig.release(ticket);
+  assert.ok(rig.names().includes("release"));
+  rig.jump(300);
+  rig.pass(0);
+  assert.equal(rig.disconnects.length, 1);
+  const [{ fields }] = rig.ready(2).sent();
+  rig.reply("not_held", { request_id: fields.request_id });
+  assert.equal(outcome.kind, "lost");
+});

@@ -7,6 +7,8 @@ import {
 } from "../wire/constants_gen.js";
 import { NEVER } from "./deadlines.js";
 
+const PUNCTUAL_MS = 10;
+
 /** What the link must do now: nothing, send a keep-alive, ask who leads, or give up. */
 export type SilenceAction = "wait" | "ping" | "scout" | "dead";
 
@@ -16,6 +18,8 @@ export class Silence {
   /** When the unanswered keep-alive ping was queued, or `NEVER` if there is none. */
   pingedMs = NEVER;
   isScouting = false;
+  /** Whether the last poll was on time. Bun may fire a late timer before it reads its sockets. */
+  wasPunctual = false;
   readonly #earlyMs: number;
   #sentMs: number;
   /** When the client last wrote anything. Unlike `#sentMs`, it leaves out a ping that is queued. */
@@ -80,6 +84,7 @@ export class Silence {
   poll(nowMs: number, awaitsReply: boolean, stalledMs: number): SilenceAction {
     const lateMs = Math.max(nowMs - this.#dueMs, stalledMs - this.#stalledMs);
     this.#stalledMs = stalledMs;
+    this.wasPunctual = lateMs <= PUNCTUAL_MS;
     const isDead = this.#deadMs() <= nowMs;
     if (isDead || this.#scoutMs() <= nowMs) {
       if (this.#allowForStall(lateMs, nowMs)) return "wait";
