@@ -17,6 +17,7 @@ from scripted import welcome
 from server_side import decode_request, encode_reply
 from ticketing import _sync_ticket
 from ticketing._driver.runner import Runner
+from ticketing._host.process import runs_exit_handlers
 from ticketing_server.testing import ServerThread
 from waiting import LONG
 
@@ -384,3 +385,9 @@ def test_a_forked_worker_writes_the_releases_that_it_does_not_wait_for() -> None
     with ScriptedServer(script) as scripted:
         run_program(program, scripted.url, prelude=PRELUDE)
         assert {released.get(timeout=LONG) for _ in range(100)} == set(range(1, 101))
+
+
+@pytest.mark.parametrize("method", multiprocessing.get_all_start_methods())
+def test_only_a_spawned_worker_is_known_to_run_exit_handlers(method) -> None:
+    with multiprocessing.get_context(method).Pool(1) as pool:
+        assert pool.apply_async(runs_exit_handlers).get(LONG) == (method == "spawn")

@@ -22,7 +22,7 @@ _EXIT_WAIT_S = 0.5
 """How long `sys.exit` waits for the answer to a release. A forked worker has no exit handler to
 deliver the release, and the kernel may drop what it hasn't sent when the process ends."""
 _EXIT_WAITS_S = 1.0
-"""How long it waits for all releases together. In a worker, only waits that run out count."""
+"""How long it waits for all releases together. After a fork, only waits that run out count."""
 _EXIT_WRITES_S = 0.5
 """How long it waits for the client's thread to write the unanswered releases, all together."""
 
