@@ -44,8 +44,14 @@ module Ticketing
       owner = process.singleton_class
       plain = process.method(:_fork)
       plain = plain.super_method until plain.owner == owner
+      owner.define_method(:fork_without_ticketing, plain.unbind)
       owner.remove_method(:_fork)
-      owner.define_method(:_fork) { ForkWait.after_look_ups(&plain) }
+      owner.define_method(:_fork, instance_method(:_fork))
+    end
+
+    # The hook. Unlike a block, a method can be called from any Ractor.
+    def _fork
+      ForkWait.after_look_ups { fork_without_ticketing }
     end
 
     install(Process) if Process.respond_to?(:_fork) && (RUBY_VERSION.split('.').map(&:to_i) <=> [3, 4]) >= 0
