@@ -261,6 +261,7 @@ def values_with_one_change() -> list[tuple[str, dict[str, Any]]]:
         "topologySpreadConstraints": [
             {"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}
         ],
+        "platformChoosesUser": True,
         "podLabels": {"a": "b"},
         "podAnnotations": {"a": "b"},
     }
