@@ -72,6 +72,12 @@ module Ticketing
       assert_equal [:prepended], with_steps(method(:answer_all)) { forker._fork }
     end
 
+    def test_the_gem_may_be_loaded_twice
+      ForkWait.install(@forker)
+      begin_look_up('one.test')
+      assert_empty with_steps(method(:answer_all)) { @forker._fork }
+    end
+
     def test_a_fork_waits_for_running_look_ups
       begin_look_up('one.test')
       begin_look_up('two.test', urgent: true)

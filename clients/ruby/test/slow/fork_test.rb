@@ -3,10 +3,11 @@
 require_relative '../helper'
 
 module Ticketing
-  # Forks during a real look-up, in a network namespace that has only loopback.
+  # Really forks. The test with a look-up runs in a network namespace that has only loopback.
   class ForkTest < Minitest::Test
     UNSHARE = %w[unshare --net --mount].freeze
     SET_UP = 'ip link set lo up && mount --bind "$0" /etc/resolv.conf && exec "$@"'
+    WITH_THE_GEM = ['--disable-gems', '-I', File.expand_path('../../lib', __dir__), '-rticketing'].freeze
 
     # The name server is silent, so the look-up ends by its timeout. The program prints whether
     # another thread ran in the middle of the fork.
@@ -32,10 +33,17 @@ module Ticketing
       Dir.mktmpdir do |folder|
         conf = File.join(folder, 'resolv.conf')
         File.write(conf, "nameserver 127.0.0.1\noptions attempts:1 timeout:#{(60 * UNIT_S).ceil}\n")
-        output, = Open3.capture2e(*UNSHARE, 'sh', '-c', SET_UP, conf, RbConfig.ruby, '--disable-gems',
-                                  '-I', File.expand_path('../../lib', __dir__), '-rticketing', '-e', PROGRAM)
+        output, = Open3.capture2e(*UNSHARE, 'sh', '-c', SET_UP, conf, RbConfig.ruby, *WITH_THE_GEM, '-e', PROGRAM)
         assert_equal 'true', output.lines.last.chomp, output
       end
+    end
+
+    def test_any_ractor_can_fork
+      skip 'only Ruby 3.4 has both the hook and forks in other Ractors' unless RUBY_VERSION.start_with?('3.4.')
+
+      program = 'p Ractor.new { Process.wait2(fork { exit!(0) }).last.success? }.take'
+      output, = Open3.capture2e(RbConfig.ruby, *WITH_THE_GEM, '-e', program)
+      assert_equal 'true', output.lines.last.chomp, output
     end
   end
 end
