@@ -6,6 +6,9 @@ import multiprocessing
 import os
 import queue
 import socket
+import subprocess
+import sys
+import textwrap
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
@@ -391,3 +394,26 @@ def test_a_forked_worker_writes_the_releases_that_it_does_not_wait_for() -> None
 def test_only_a_spawned_worker_is_known_to_run_exit_handlers(method) -> None:
     with multiprocessing.get_context(method).Pool(1) as pool:
         assert pool.apply_async(runs_exit_handlers).get(LONG) == (method == "spawn")
+
+
+def test_a_forked_worker_of_a_spawned_one_is_not_known_to_run_exit_handlers(tmp_path) -> None:
+    if "fork" not in multiprocessing.get_all_start_methods():
+        pytest.skip("this system can't fork")
+    program = """
+        import multiprocessing
+
+        def work(method=None, *later):
+            if method:
+                worker = multiprocessing.get_context(method).Process(target=work, args=later)
+                worker.start()
+                worker.join()
+            else:
+                from ticketing._host.process import runs_exit_handlers
+                print(runs_exit_handlers())
+
+        if __name__ == "__main__":
+            work("spawn", "fork")
+    """
+    (tmp_path / "main.py").write_text(textwrap.dedent(program))
+    command = [sys.executable, tmp_path / "main.py"]
+    assert subprocess.check_output(command, text=True, timeout=LONG) == "False\n"

@@ -10,7 +10,11 @@ _IMPORTED_IN = os.getpid()
 
 def runs_exit_handlers() -> bool:
     """Return whether `sys.exit` surely runs them. A forked worker usually ends with `os._exit`."""
+    if os.getpid() != _IMPORTED_IN:
+        return False
     module = sys.modules.get("multiprocessing.process")
-    is_worker = module is not None and module.parent_process() is not None
-    is_spawned = "--multiprocessing-fork" in sys.orig_argv  # Only the method `spawn` passes this.
-    return os.getpid() == _IMPORTED_IN and (is_spawned or not is_worker)
+    if module is None or module.parent_process() is None:
+        return True
+    # Only `spawn` passes this flag, but a fork inherits it. A worker can also change the method.
+    has_flag = "--multiprocessing-fork" in sys.orig_argv
+    return has_flag and sys.modules["multiprocessing"].get_start_method(allow_none=True) == "spawn"
