@@ -2,8 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sleepMsBefore } from "../src/core/deadlines.js";
 import type { HeldTicket } from "../src/core/tickets.js";
-import { ERROR_HANDSHAKE_TIMEOUT, ROLE_LEADER } from "../src/wire/constants_gen.js";
+import {
+  CLIENT_EARLY_PING_DIVISOR,
+  ERROR_HANDSHAKE_TIMEOUT,
+  ROLE_LEADER,
+} from "../src/wire/constants_gen.js";
 import { A, B, type Outcome, Rig } from "./rig.js";
 
 for (const [step, limitMs] of [
@@ -219,4 +224,11 @@ test("REQ-SCOPE-REPORT: a lapsed copy doesn't count if the program kept the clie
   const [{ fields }] = rig.ready(2).sent();
   rig.reply("not_held", { request_id: fields.request_id });
   assert.equal(outcome.kind, "lost");
+});
+
+test("REQ-SCOPE-REPORT: the driver wakes within the grace of the shortest keep-alive", () => {
+  const graceMs = 1000 / CLIENT_EARLY_PING_DIVISOR;
+  for (const nowMs of [0, 0.1, 4000.3, 8100.7]) {
+    assert.ok(sleepMsBefore(nowMs + graceMs - nowMs) < 0.6 * graceMs);
+  }
 });

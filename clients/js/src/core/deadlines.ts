@@ -3,8 +3,22 @@
 /** A deadline that is never reached. */
 export const NEVER = Number.POSITIVE_INFINITY;
 
-/** The driver sleeps right up to a deadline that is this close, so a stall may hide this much. */
-export const LAST_SLEEP_MS = 125;
+/** The driver sleeps right up to a deadline that is closer, so a stall may hide this much. */
+const LAST_SLEEP_MS = 125;
+
+// The maximum time that the driver sleeps. A longer timer could fire too late, because Node's
+// timers pause while the machine is suspended. Node also limits timer delays to 2^31 - 1 ms.
+const LONGEST_SLEEP_MS = 1000;
+
+/**
+ * Returns how long the driver sleeps if the next deadline is `leftMs` away.
+ *
+ * A stall shows only from the time at which the timer should fire. Waking halfway to a timeout
+ * therefore leaves the server at least half of its remaining time after any stall.
+ */
+export function sleepMsBefore(leftMs: number): number {
+  return Math.round(leftMs) < LAST_SLEEP_MS ? leftMs : Math.min(leftMs / 2, LONGEST_SLEEP_MS);
+}
 
 /** An object with a deadline, which may be `NEVER`. */
 export interface Timed {
