@@ -165,3 +165,19 @@ for (const { runtime, skip } of runtimes()) {
     });
   }
 }
+
+for (const { runtime, skip } of runtimes()) {
+  test(`REQ-HOST-TURNS: ${runtime} connects between steps that await a timer`, {
+    skip,
+  }, async () => {
+    const source = `const { setTimeout } = await import("node:timers/promises");
+      await client.close();
+      ${block}
+      let other;
+      connect(${JSON.stringify(server.url)}).then((connected) => (other = connected));
+      while (!other) await setTimeout(0).then(() => block(300));
+      await other.withTicket("${runtime}", () => console.log("locked"));
+      await other.close();`;
+    assert.equal(await run(server.url, source, { runtime }), "locked\n");
+  });
+}
