@@ -396,24 +396,37 @@ def test_only_a_spawned_worker_is_known_to_run_exit_handlers(method) -> None:
         assert pool.apply_async(runs_exit_handlers).get(LONG) == (method == "spawn")
 
 
-def test_a_forked_worker_of_a_spawned_one_is_not_known_to_run_exit_handlers(tmp_path) -> None:
-    if "fork" not in multiprocessing.get_all_start_methods():
-        pytest.skip("this system can't fork")
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="this system can't fork")
+@pytest.mark.parametrize(
+    ("steps", "is_known"),
+    [
+        ("spawn fork", False),
+        ("spawn set:fork default", False),
+        ("set:fork default set:spawn", False),
+        ("spawn set:fork", True),
+        ("set:spawn default", True),
+    ],
+)
+def test_a_worker_is_known_to_run_exit_handlers_by_its_own_start(steps, is_known, tmp_path) -> None:
     program = """
-        import multiprocessing
+        import multiprocessing, sys
 
-        def work(method=None, *later):
-            if method:
-                worker = multiprocessing.get_context(method).Process(target=work, args=later)
-                worker.start()
-                worker.join()
-            else:
+        def work(step=None, *later):
+            if step is None:
                 from ticketing._host.process import runs_exit_handlers
                 print(runs_exit_handlers())
+            elif step.startswith("set:"):
+                multiprocessing.set_start_method(step[4:], force=True)
+                work(*later)
+            else:
+                maker = multiprocessing if step == "default" else multiprocessing.get_context(step)
+                worker = maker.Process(target=work, args=later)
+                worker.start()
+                worker.join()
 
         if __name__ == "__main__":
-            work("spawn", "fork")
+            work(*sys.argv[1:])
     """
     (tmp_path / "main.py").write_text(textwrap.dedent(program))
-    command = [sys.executable, tmp_path / "main.py"]
-    assert subprocess.check_output(command, text=True, timeout=LONG) == "False\n"
+    command = [sys.executable, tmp_path / "main.py", *steps.split()]
+    assert subprocess.check_output(command, text=True, timeout=LONG) == f"{is_known}\n"

@@ -15,6 +15,8 @@ def runs_exit_handlers() -> bool:
     module = sys.modules.get("multiprocessing.process")
     if module is None or module.parent_process() is None:
         return True
-    # Only `spawn` passes this flag, but a fork inherits it. A worker can also change the method.
-    has_flag = "--multiprocessing-fork" in sys.orig_argv
-    return has_flag and sys.modules["multiprocessing"].get_start_method(allow_none=True) == "spawn"
+    # A plain `Process` has no method of its own, and its worker may have changed the default one.
+    method = getattr(module.current_process(), "_start_method", None)
+    method = method or sys.modules["multiprocessing"].get_start_method(allow_none=True)
+    # Only `spawn` passes this flag, but a fork inherits it.
+    return method == "spawn" and "--multiprocessing-fork" in sys.orig_argv
