@@ -57,6 +57,10 @@ module Ticketing
       assert_equal Gem::Version.new(RUBY_VERSION) >= Gem::Version.new('3.4'), is_hooked
     end
 
+    def test_the_hook_adds_no_public_method
+      assert_equal [:_fork], @forker.singleton_methods
+    end
+
     def test_a_later_hook_may_use_an_alias
       @forker.singleton_class.alias_method(:earlier_fork, :_fork)
       @forker.define_singleton_method(:_fork) { [:aliased, *earlier_fork] }

@@ -41,12 +41,13 @@ module Ticketing
     # Wraps the method itself, beneath any prepended modules. With a module of ours in front, a later hook
     # that uses `alias_method` would overflow the stack.
     def self.install(process)
-      return if process.respond_to?(:fork_without_ticketing) # the gem is loaded twice
+      return if process.respond_to?(:fork_without_ticketing, true) # the gem is loaded twice
 
       owner = process.singleton_class
       plain = process.method(:_fork)
       plain = plain.super_method until plain.owner == owner
       owner.define_method(:fork_without_ticketing, plain.unbind)
+      owner.send(:private, :fork_without_ticketing)
       owner.remove_method(:_fork)
       owner.define_method(:_fork, instance_method(:_fork))
     end
