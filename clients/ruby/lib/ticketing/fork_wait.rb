@@ -41,9 +41,9 @@ module Ticketing
     # Wraps the method itself, beneath any prepended modules. With a module of ours in front, a later hook
     # that uses `alias_method` would overflow the stack.
     def self.install(process)
-      return if process.respond_to?(:fork_without_ticketing, true) # the gem is loaded twice
-
       owner = process.singleton_class
+      return if owner.private_method_defined?(:fork_without_ticketing) # the gem is loaded twice
+
       plain = process.method(:_fork)
       plain = plain.super_method until plain.owner == owner
       owner.define_method(:fork_without_ticketing, plain.unbind)
