@@ -397,6 +397,20 @@ def test_only_a_spawned_worker_is_known_to_run_exit_handlers(method) -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system can't fork")
+def test_a_fork_is_noticed_although_the_blocking_client_is_loaded_after_it() -> None:
+    program = """
+        import os, ticketing
+
+        if os.fork() == 0:
+            from ticketing._host.process import runs_exit_handlers
+            print(runs_exit_handlers(), flush=True)
+            os._exit(0)
+        os.wait()
+    """
+    assert run_program(program, url="").stdout == "False\n"
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="this system can't fork")
 @pytest.mark.parametrize(
     ("steps", "is_known"),
     [
