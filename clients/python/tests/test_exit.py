@@ -397,9 +397,9 @@ def test_only_a_spawned_worker_is_known_to_run_exit_handlers(method) -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system can't fork")
-def test_a_fork_is_noticed_although_the_blocking_client_is_loaded_after_it() -> None:
+def test_a_fork_after_the_import_of_the_blocking_client_is_noticed() -> None:
     program = """
-        import os, ticketing
+        import os, ticketing.sync
 
         if os.fork() == 0:
             from ticketing._host.process import runs_exit_handlers

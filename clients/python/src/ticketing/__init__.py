@@ -14,7 +14,6 @@ from ticketing._clock import monotonic
 from ticketing._core.arguments import FOREVER
 from ticketing._core.keys import Key
 from ticketing._driver import exit as _exit  # noqa: F401
-from ticketing._host import process as _process  # noqa: F401
 from ticketing._host.on_demand import on_demand
 from ticketing._options import __version__
 from ticketing.errors import (

@@ -6,7 +6,6 @@ import os
 import sys
 
 _IMPORTED_IN = os.getpid()
-"""The package imports this module at once, because a program may fork before its first use."""
 
 
 def runs_exit_handlers() -> bool:
