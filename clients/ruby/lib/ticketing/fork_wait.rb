@@ -42,7 +42,8 @@ module Ticketing
     # that uses `alias_method` would overflow the stack.
     def self.install(process)
       owner = process.singleton_class
-      return if owner.private_method_defined?(:fork_without_ticketing) # the gem is loaded twice
+      names = owner.instance_methods + owner.private_instance_methods
+      return if names.include?(:fork_without_ticketing) # the gem is loaded twice
 
       plain = process.method(:_fork)
       plain = plain.super_method until plain.owner == owner
