@@ -82,6 +82,22 @@ module Ticketing
       assert_empty with_steps(method(:answer_all)) { @forker._fork }
     end
 
+    def test_a_frozen_process_keeps_its_plain_fork
+      forker = new_forker(@gates).freeze
+      ForkWait.install(forker)
+      begin_look_up('one.test')
+      assert_equal(['one.test'], with_timeout { forker._fork })
+    end
+
+    def test_a_frozen_thread_gets_the_plain_fork
+      begin_look_up('one.test')
+      forking = Thread.new do
+        Thread.current.freeze
+        @forker._fork
+      end
+      assert_equal(['one.test'], with_timeout { forking.value })
+    end
+
     def test_a_fork_waits_for_running_look_ups
       begin_look_up('one.test')
       begin_look_up('two.test', urgent: true)

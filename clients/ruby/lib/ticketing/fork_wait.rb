@@ -42,6 +42,8 @@ module Ticketing
     # that uses `alias_method` would overflow the stack.
     def self.install(process)
       owner = process.singleton_class
+      return if owner.frozen?
+
       names = owner.instance_methods + owner.private_instance_methods
       return if names.include?(:fork_without_ticketing) # the gem is loaded twice
 
@@ -55,6 +57,8 @@ module Ticketing
 
     # The hook. Unlike a block, a method can be called from any Ractor.
     def _fork
+      return fork_without_ticketing if Thread.current.frozen? # it can't be marked as forking
+
       ForkWait.after_look_ups { fork_without_ticketing }
     end
 
