@@ -45,7 +45,7 @@ export abstract class TicketingError extends Error {
   abstract readonly kind: ErrorKind;
 
   /** `options.cause` is the underlying error, if any. */
-  constructor(text: string, options?: ErrorOptions) {
+  constructor(text: string, options?: { cause?: unknown }) {
     super(text, options?.cause === undefined ? undefined : options);
   }
 
@@ -108,7 +108,7 @@ export class LostError extends TicketingError {
   constructor(
     text: string,
     readonly reason: LostReason = "expired",
-    options?: ErrorOptions,
+    options?: { cause?: unknown },
   ) {
     super(text, options);
   }

@@ -1,0 +1,17 @@
+/** Tests that the type declarations compile in projects whose settings differ from ours. */
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { LONG_MS } from "./server.js";
+
+test("the declarations compile for a target before ES2022, without skipLibCheck", () => {
+  const options = ["--noEmit", "--strict", "--module", "node16", "--target", "es2015"];
+  const { status, stdout, stderr } = spawnSync(
+    process.execPath,
+    ["node_modules/typescript/bin/tsc", ...options, "--types", "node", "build/src/index.d.ts"],
+    { cwd: fileURLToPath(new URL("../..", import.meta.url)), encoding: "utf8", timeout: LONG_MS },
+  );
+  assert.deepEqual({ status, output: stdout + stderr }, { status: 0, output: "" });
+});
