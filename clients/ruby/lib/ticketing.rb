@@ -6,6 +6,7 @@ require_relative 'ticketing/errors'
 require_relative 'ticketing/events'
 require_relative 'ticketing/inspection'
 require_relative 'ticketing/clock'
+require_relative 'ticketing/opaque'
 require_relative 'ticketing/wire/constants_gen'
 require_relative 'ticketing/wire/frames'
 require_relative 'ticketing/wire/replies'
@@ -101,7 +102,8 @@ module Ticketing
   # @raise [AuthError, InvalidArgumentError]
   # @return [Client, Object]
   def self.connect(url = nil, **options)
-    client = Client.new(Options.new(url, **options))
+    options = Options.new(url, **options) # The Hash would show the secret among this frame's variables.
+    client = Client.new(options)
     client.send(:start, keep: !block_given?) { block_given? ? yield(client) : client }
   end
 end

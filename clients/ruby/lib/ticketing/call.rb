@@ -4,6 +4,8 @@ module Ticketing
   # A pending call. Any thread or fiber can wait for its outcome, even if a fiber scheduler is in
   # use.
   class Call
+    include Opaque
+
     # Taken now, because a program's tests may replace it.
     SLEEP = Kernel.method(:sleep)
     LONGEST_SLEEP_S = 1

@@ -5,6 +5,8 @@ module Ticketing
   # directly; they post commands to a queue instead. Interrupting a caller (with `Timeout` or
   # `Thread#raise`) therefore can't leave an operation half done.
   class Driver
+    include Opaque
+
     # The longest that the driver sleeps before checking the clock. A limit is needed because timers
     # may pause while the machine is suspended, even though leases can still expire.
     LONGEST_SLEEP_NS = 1_000_000_000

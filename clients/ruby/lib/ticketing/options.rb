@@ -7,6 +7,7 @@ module Ticketing
   # The validated arguments to {Ticketing.connect}.
   class Options
     include Constants
+    include Opaque
 
     attr_reader :logger, :lazy, :on_event, :transport, :secret_file
 

@@ -4,6 +4,8 @@ module Ticketing
   # Reads the first secret of a file in the server's format, which `spec/secret-files.txt` defines.
   # No message shows anything from the file.
   class SecretFile
+    include Opaque
+
     CAUSES = {
       'utf-16' => 'it starts like UTF-16, but is not valid UTF-16; save it as UTF-8',
       'empty' => 'it contains no secret',

@@ -5,6 +5,8 @@ require 'openssl'
 module Ticketing
   # The TLS settings, which start a TLS session and verify the server.
   class Tls
+    include Opaque
+
     VARIABLES = { ca_file: 'TICKETING_CA_FILE', cert_file: 'TICKETING_CLIENT_CERT_FILE',
                   key_file: 'TICKETING_CLIENT_KEY_FILE' }.freeze
     OPTIONS = [*VARIABLES.keys, :server_name, :verify].freeze

@@ -5,7 +5,7 @@ module Ticketing
   # chose `client_id`, so that the first greeting may still change it.
   Settings = Struct.new(:endpoints, :client_id, :random_id, :seed, :label, :secret, :secret_source, :fingerprint,
                         :key_prefix, :defaults, :connect_for_ns, :reply_timeout_ns, :release_on_close, :observed,
-                        keyword_init: true)
+                        keyword_init: true) { include Opaque }
 
   # The client's state machine, which does no I/O. It takes received bytes and the current time as
   # input. It produces actions for the driver, bytes to send and the next deadline.

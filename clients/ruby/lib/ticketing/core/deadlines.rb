@@ -7,6 +7,8 @@ module Ticketing
   # A mixin for objects that {Deadlines} can schedule. `due_ns` is nil while the object is not
   # scheduled.
   module Alarm
+    include Opaque # `due_page` leads to the other alarms, and so to the link's secret.
+
     attr_accessor :due_ns, :due_page
     # How late the alarm last went off, and how often the client was late for this timeout, if ever.
     attr_accessor :late_ns, :stalls
