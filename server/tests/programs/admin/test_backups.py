@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import DIRECTORY, USAGE
 from ticketing_server.cluster import snapshot_file
 
+from tests.programs.admin.stored import BACKUP
 from tests.programs.admin_tool import PYTHON_TOOL, Tool, at
 from tests.programs.refusals import strace
 from tests.programs.servers import Server, ticketingd
@@ -145,6 +147,23 @@ def test_files_that_root_restores_belong_to_the_owner_of_the_directory(
     made = [path for path in theirs.iterdir() if not path.is_symlink()]
     assert {(path.stat().st_uid, path.stat().st_gid) for path in made} == {(12_345, 12_346)}
     assert precious.stat().st_uid == 0
+
+
+def test_a_restore_accepts_a_path_that_leaves_a_new_folder(tool: Tool, tmp_path: Path) -> None:
+    tool.output("restore", "--snapshot", BACKUP, "--data-dir", f"{tmp_path}/new/../data")
+    assert (tmp_path / "data/identity").exists()
+
+
+@pytest.mark.slow
+def test_parallel_restores_may_create_the_same_parents(
+    tool: Tool, stack: ExitStack, tmp_path: Path
+) -> None:
+    parent = tmp_path.joinpath(*"abcdefgh")
+    # Each call takes long enough for the other restore to find the same folders missing.
+    slowly = strace("mkdirat,?mkdir", "delay_enter=100ms")
+    words = [*slowly, *tool.command(), "restore", "--snapshot", BACKUP, "--data-dir"]
+    restores = [stack.enter_context(subprocess.Popen([*words, parent / it])) for it in "12"]
+    assert [restore.wait(WAIT_S) for restore in restores] == [0, 0]
 
 
 def test_recover_needs_a_data_directory(tool: Tool, tmp_path: Path) -> None:

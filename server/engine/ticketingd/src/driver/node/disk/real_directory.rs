@@ -133,9 +133,13 @@ fn make(path: &Path) -> io::Result<()> {
             .take_while(|up| !up.as_os_str().is_empty() && !up.exists()),
     );
     for &made in missing.iter().rev() {
-        DirBuilder::new()
-            .mode(if made == path { 0o700 } else { 0o777 })
-            .create(made)?;
+        let is_parent = made != path;
+        let mode = if is_parent { 0o777 } else { 0o700 };
+        match DirBuilder::new().mode(mode).create(made) {
+            // Another process may have just made it, or it is the `..` of a new folder.
+            Err(error) if is_parent && error.kind() == ErrorKind::AlreadyExists => {}
+            result => result?,
+        }
         // After a failed sync, the next start must not use a directory that a power failure may
         // take away.
         sync_folder(&open_folder(&made.join(".."))?)
