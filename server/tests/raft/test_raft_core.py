@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 from ticketing_server.raft.core import founding_entry
 from ticketing_server.raft.messages import (
+    BATCH,
     ENTRY_OVERHEAD_BYTES,
     NOOP,
     REMOVE,
     Append,
+    Entry,
     HardState,
     InstallSnapshot,
     Snapshot,
@@ -18,7 +20,7 @@ from ticketing_server.raft.saves import Saves
 from ticketing_server.raft.state import FOLLOWER, LEADER, Restored
 from ticketing_server.raft.timing import MS, Timing, Windows
 
-from tests.raft.peer_messages import acceptance, heartbeat_reply, rejection
+from tests.raft.peer_messages import acceptance, append, heartbeat_reply, rejection
 from tests.raft.single_node import (
     ALONE,
     CLUSTER,
@@ -32,6 +34,10 @@ from tests.raft.single_node import (
 )
 
 pytestmark = pytest.mark.usefixtures("both_cores")
+
+
+def batch(index: int, term: int) -> Entry:
+    return Entry(index, term, BATCH, stamp=0, payload=b"")
 
 
 def test_proposals_pause_while_too_many_bytes_are_uncommitted() -> None:
@@ -72,6 +78,36 @@ def test_truncating_a_committed_entry_is_an_error() -> None:
     node = leading()
     with pytest.raises(AssertionError, match="entry 2 has a conflict"):
         node.truncate_from(2)
+
+
+@pytest.mark.parametrize(
+    "wrong", [batch(index=4, term=2), batch(index=3, term=1)], ids=["gap", "lower term"]
+)
+def test_an_entry_that_does_not_follow_the_previous_one_is_an_error(wrong: Entry) -> None:
+    """Log matching relies on consecutive indexes, and on terms that never decrease."""
+    node = founded(CLUSTER)
+    entries = (batch(index=2, term=2), wrong)
+    with pytest.raises(ValueError, match="doesn't follow"):
+        node.step(append(term=2, prev_index=1, prev_term=1, entries=entries), now_ns=0)
+
+
+def test_a_save_after_a_truncation_has_the_unsaved_entries_before_it() -> None:
+    """Otherwise, the log on disk would have a gap."""
+    node = founded(CLUSTER)
+    kept, replaced, new = batch(index=2, term=2), batch(index=3, term=2), batch(index=3, term=3)
+    node.step(append(term=2, prev_index=1, prev_term=1, entries=(kept, replaced)), now_ns=0)
+    node.step(append(sender=3, term=3, prev_index=2, prev_term=2, entries=(new,)), now_ns=0)
+    assert tuple(node.take(now_ns=0).save.entries) == (kept, new)
+
+
+def test_entries_that_are_saved_with_a_snapshot_count_as_synced() -> None:
+    node = founded(CLUSTER)
+    snapshot = Snapshot(index=5, term=2, stamp=0, configuration=CLUSTER)
+    node.step(InstallSnapshot(sender=2, to=1, term=2, snapshot=snapshot, round=1), now_ns=0)
+    entries = (batch(index=6, term=2),)
+    node.step(append(term=2, prev_index=5, prev_term=2, entries=entries), now_ns=0)
+    sync(node, now_ns=0)
+    assert node.saves.stable_index == 6
 
 
 def test_replies_from_a_non_member_or_for_another_node_are_ignored() -> None:

@@ -81,6 +81,23 @@ def test_a_node_votes_even_if_its_log_does_not_list_it_as_a_member() -> None:
     assert not node.take(now + SECOND).now
 
 
+def test_a_node_refuses_a_vote_for_an_earlier_term() -> None:
+    """The vote would count in the node's own term, in which the sender is no candidate."""
+    node = start_node(Restored(HardState(term=3), entries=(founding_entry(CLUSTER),)))
+    node.step(vote_request(sender=3, term=2, last_index=9, last_term=1), SECOND)
+    assert [reply.granted for reply in vote_replies(node, SECOND)] == [False]
+    assert (node.term, node.vote) == (3, None)
+
+
+def test_a_node_refuses_a_vote_in_a_term_whose_leader_it_knows() -> None:
+    """The candidate can't win, and a vote would make the node forget its leader."""
+    node = founded(CLUSTER)
+    node.step(heartbeat(sender=2, term=2), now_ns=0)
+    node.step(vote_request(sender=3, term=2, last_index=9, last_term=1), SECOND)
+    assert [reply.granted for reply in vote_replies(node, SECOND)] == [False]
+    assert (node.leader, node.vote) == (2, None)
+
+
 def test_a_second_leader_of_one_term_is_an_error() -> None:
     """A term has at most one leader (Raft §5.2), so a leader that meets another can't go on."""
     with pytest.raises(AssertionError, match="two leaders in term 2"):
@@ -149,6 +166,20 @@ def test_a_vote_from_a_non_member_does_not_count() -> None:
     node.step(vote(sender=9, term=3, campaign=3), now_ns=0)
     assert node.role == CANDIDATE
     node.step(vote(sender=3, term=3, campaign=3), now_ns=0)
+    assert node.role == LEADER
+
+
+def test_a_candidate_counts_its_own_vote_only_once_that_is_synced() -> None:
+    """After a crash it could vote again in that term. The sync of an earlier save isn't enough."""
+    node = founded(CLUSTER)
+    node.step(heartbeat(sender=2, term=2), now_ns=0)
+    earlier = node.take(now_ns=0).save
+    node.step(TimeoutNow(sender=2, to=1, term=2), now_ns=0)
+    own_vote = node.take(now_ns=0).save
+    node.synced(earlier.number, now_ns=0)
+    node.step(vote(sender=2, term=3, campaign=3), now_ns=0)
+    assert node.role == CANDIDATE
+    node.synced(own_vote.number, now_ns=0)
     assert node.role == LEADER
 
 

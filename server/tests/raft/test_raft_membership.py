@@ -170,3 +170,12 @@ def test_a_membership_entry_of_the_wrong_size_is_an_error(
     entry = Entry(index=2, term=2, kind=kind, stamp=0, payload=payload)
     with pytest.raises(ValueError, match=problem):
         node.step(append(term=2, prev_index=1, prev_term=1, entries=(entry,)), now_ns=0)
+
+
+@pytest.mark.parametrize(("slot", "node_id"), [(1, 9), (3, 2)], ids=["slot", "node"])
+def test_adding_a_slot_or_a_node_twice_is_an_error(slot: int, node_id: int) -> None:
+    """With a voter too many, two majorities might not overlap."""
+    node = founded(CLUSTER)
+    entry = Entry(index=2, term=2, kind=ADD, stamp=0, payload=encode_member(slot, node_id))
+    with pytest.raises(ValueError, match="already in the configuration"):
+        node.step(append(term=2, prev_index=1, prev_term=1, entries=(entry,)), now_ns=0)

@@ -71,6 +71,15 @@ def test_a_follower_refuses_votes_for_the_whole_extension_that_it_promised(
     assert first_vote_ms(node, from_ms=1_000) == 1_400 + extra_ms
 
 
+def test_a_shorter_extension_does_not_take_back_a_longer_promise() -> None:
+    """The reply with the longer one may be the only one that reaches the leader."""
+    node = founded(CLUSTER)
+    for at_ms, extra_ms in ((1_000, 400), (1_050, 260)):
+        node.measured(extra_ms * MS)
+        assert promised_extension_ms(node, at_ms) == extra_ms
+    assert first_vote_ms(node, from_ms=1_050) == 1_800
+
+
 def test_a_restarted_node_refuses_votes_for_the_longest_possible_extension() -> None:
     """It has forgotten what it promised, and a leader lease may still rely on that."""
     stored = Restored(HardState(term=1), entries=(founding_entry(CLUSTER),))

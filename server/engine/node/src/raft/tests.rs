@@ -239,3 +239,27 @@ fn a_leader_that_was_suspended_applies_nothing_until_it_renews_its_lease() {
     cluster.settle(ALL);
     assert_eq!(cluster.node(1).applied, index);
 }
+
+/// An evicted payload is read from the disk, so it must be there first.
+#[test]
+fn a_payload_that_is_applied_is_evicted_only_once_it_is_synced() {
+    let mut cluster = Cluster::led_by_node_1();
+    let now_ns = cluster.now_ns;
+    let leader = cluster.node(1);
+    let index = leader.propose(vec![7], now_ns, BATCH).unwrap();
+
+    // The followers commit the entry while the leader's own save is pending.
+    let effects = leader.take(now_ns);
+    for message in &effects.now {
+        cluster.deliver(message);
+    }
+    cluster.settle(ALL);
+    let leader = cluster.node(1);
+    assert_eq!((leader.applied, leader.stable_index()), (index, index - 1));
+
+    leader.evict(index, 0);
+    assert_eq!(leader.log.slice_from(index)[0].payload.bytes(), [7]);
+    leader.synced(effects.save.unwrap().number, now_ns);
+    leader.evict(index, 0);
+    assert_eq!(leader.log.slice_from(index)[0].payload.cached(), None);
+}
