@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+ENGINE = Path(__file__).parents[2] / "engine"
 NODE, TABLE = "ticketing_rust_node", "ticketing_engine"
 _CRATES = {NODE: "ticketing-sim-node", TABLE: "ticketing-engine"}
 SUFFIX = ".pyd" if os.name == "nt" else ".so"

@@ -8,10 +8,9 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from ticketing_sim.rust_build import NODE, SUFFIX, build
+from ticketing_sim.rust_build import ENGINE, NODE, SUFFIX, build
 from ticketing_sim.seeding import Patch, Stale
 
-ENGINE = Path(__file__).parents[2] / "engine"
 _WORK = ENGINE / "target" / "bugs"
 """Holds the copy and its build, so that each bug costs only an incremental compilation."""
 _SOURCES = ("Cargo.*", "*/Cargo.toml", "*/build.rs", "*/src/**/*.*")

@@ -15,13 +15,15 @@ from random import Random, SystemRandom
 
 import ticketing_server
 
+from ticketing_sim.rust_build import ENGINE
+
 FIXED = 208
 """The default seeds include all below this number.
 
 Together, they are known to trigger every event in `runs.RARE`.
 """
 DRAWN = 52
-"""The number of further default seeds, which are derived from a hash of the Python server."""
+"""The number of further default seeds, which are derived from a hash of both nodes."""
 _KEPT_PLAIN = (
     28535462,  # a member with the cluster id but no log never learned that the cluster exists
     2119455962,  # the same bug
@@ -55,13 +57,11 @@ def is_plain(seed: int) -> bool:
 
 
 def of_source() -> Iterator[int]:
-    """Yield seeds derived from a hash of the Python server's source code.
-
-    A change to that code produces new seeds. A change to the Rust code alone doesn't.
-    """
+    """Yield seeds that change with the source code of the Python server and of the Rust node."""
     digest = blake2b(usedforsecurity=False)
-    folder = Path(ticketing_server.__file__).parent
-    for path in sorted(folder.rglob("*.py")):
+    python = Path(ticketing_server.__file__).parent.rglob("*.py")
+    rust = (path for crate in ("node", "table") for path in (ENGINE / crate / "src").rglob("*.rs"))
+    for path in (*sorted(python), *sorted(rust)):
         digest.update(path.read_bytes())
     return _draw(Random(digest.digest()))
 

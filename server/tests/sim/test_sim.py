@@ -110,6 +110,16 @@ def test_the_default_has_seeds_that_failed_once_and_others_after_each_change() -
     assert len(set(chosen)) == seeds.FIXED + len(seeds.KEPT) + seeds.DRAWN
 
 
+@pytest.mark.parametrize("name", ["node/src/raft/core.rs", "table/src/table.rs"])
+def test_a_change_to_the_rust_code_alone_gets_new_seeds(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = next(seeds.of_source())
+    changed, read = seeds.ENGINE / name, Path.read_bytes
+    monkeypatch.setattr(Path, "read_bytes", lambda path: b"" if path == changed else read(path))
+    assert next(seeds.of_source()) != before
+
+
 def test_in_turn_each_kind_of_node_meets_each_size_and_each_kept_seed() -> None:
     runs = list(in_turn(range(24)))
     assert [seed for seed, _ in runs] == list(range(24))
