@@ -19,6 +19,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 
@@ -127,6 +128,23 @@ class ClientTest {
                     assertThrows(Exception.class, () -> withBriefTicket(client, "lost", failing)));
             assertInstanceOf(TicketingException.class, own.getSuppressed()[0]);
             assertEquals(7, client.<Integer, RuntimeException>withTicket("lost", ticket -> 7));
+        }
+    }
+
+    @Test
+    void aTicketSuppliesTheCauseOfItsExpiryToKotlin() throws Exception {
+        String suffix = ": its lease ended, and automatic renewal (autoExtend) is off";
+        TicketBody<Void, Exception> untilLost =
+                ticket -> {
+                    ticket.awaitLoss(MINUTE);
+                    assertEquals(suffix, ((Supplier<?>) ticket).get());
+                    return null;
+                };
+        try (TicketingClient client = TestServer.shared().client().build()) {
+            String text =
+                    fails(Kind.LOST, () -> withBriefTicket(client, "cause", untilLost))
+                            .getMessage();
+            assertTrue(text.endsWith(suffix), text);
         }
     }
 

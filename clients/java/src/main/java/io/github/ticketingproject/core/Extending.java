@@ -48,6 +48,9 @@ final class Extending {
     }
 
     void sendAutoExtend(HeldTicket ticket, long nowNs) {
+        if (ticket.isHeld()) {
+            ticket.lateNs += ExpiryCause.overdueNs(ticket, nowNs);
+        }
         ticket.extendNs = NEVER;
         if (ticket.state == State.CONFIRMING) {
             send(ticket, ticket.leaseMs, Purpose.CONFIRMING, nowNs);

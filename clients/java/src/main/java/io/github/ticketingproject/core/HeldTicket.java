@@ -48,6 +48,18 @@ public final class HeldTicket extends Alarm {
     long expiresNs;
     LostReason lostReason;
 
+    /** Why the lease ran out, or null if it hasn't. */
+    String expiryCause;
+
+    /** How late the renewals since the last confirmed one were sent, in all. */
+    long lateNs;
+
+    /** True if a round of connection attempts has failed since the last confirmed renewal. */
+    boolean wasOffline;
+
+    /** True if automatic renewal is off only because the program dropped the ticket. */
+    boolean wasRenewedUntilUnreachable;
+
     /** The time of the next automatic renewal. */
     long extendNs = NEVER;
 
@@ -138,6 +150,17 @@ public final class HeldTicket extends Alarm {
         return isHeld() && nowNs >= expiresNs ? LostReason.EXPIRED : null;
     }
 
+    /** Returns what to append to a message about a loss: a colon and the cause, or nothing. */
+    public String causeSuffix(long nowNs) {
+        boolean hasJustExpired = isHeld() && nowNs >= expiresNs;
+        return hasJustExpired ? ": " + ExpiryCause.of(this, nowNs) : causeSuffix();
+    }
+
+    private String causeSuffix() {
+        boolean hasRunOut = lostReason == LostReason.EXPIRED || lostReason == LostReason.LEASE_OVER;
+        return hasRunOut && expiryCause != null ? ": " + expiryCause : "";
+    }
+
     /** Returns the loss that a release has to report, or null if none is known yet. */
     public Failure knownLoss() {
         return lostReason == null ? null : lost();
@@ -146,7 +169,7 @@ public final class HeldTicket extends Alarm {
     Failure lost() {
         LostReason reason = lostReason == null ? LostReason.EXPIRED : lostReason;
         String why = reason.name().toLowerCase(Locale.ROOT);
-        String text = "the ticket for " + named() + " is lost (" + why + ")";
+        String text = "the ticket for " + named() + " is lost (" + why + ")" + causeSuffix();
         return new Failure(Kind.LOST, text, reason, null);
     }
 

@@ -57,7 +57,7 @@ final class Replies {
             }
             case REPLY_DROPPED -> {
                 Checks.dropReason(reply.code());
-                core.tickets.dropped(reply.token(), DROP_REASONS.get(reply.code()));
+                core.tickets.dropped(reply.token(), DROP_REASONS.get(reply.code()), nowNs);
             }
             case REPLY_PING ->
                     core.requests.settle(

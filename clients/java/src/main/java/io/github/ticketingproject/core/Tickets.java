@@ -141,6 +141,7 @@ final class Tickets {
         ticket.acquire = null;
         if (nowNs >= ticket.expiresNs) {
             ticket.lostReason = LostReason.EXPIRED;
+            ticket.expiryCause = ExpiryCause.LATE_GRANT;
             remove(ticket, State.LOST);
             core.requests.fail(request, ticket.lost());
             return;
@@ -171,6 +172,15 @@ final class Tickets {
         long leftNs = leaseMs * NS_PER_MS;
         ticket.expiresNs = Math.max(ticket.expiresNs, queuedNs + leftNs - marginNs(leftNs));
         ticket.extendNs = nextExtendNs(ticket, queuedNs);
+        ticket.lateNs = 0;
+        ticket.wasOffline = false;
+    }
+
+    /** Records that no server can be reached, so that no expiry is blamed on the program. */
+    void onOffline() {
+        for (HeldTicket ticket : held.values()) {
+            ticket.wasOffline = true;
+        }
     }
 
     void scheduleDeadline(HeldTicket ticket) {
@@ -201,6 +211,7 @@ final class Tickets {
                 older.remove();
             }
             expired.put(ticket.token, ticket);
+            ticket.expiryCause = ExpiryCause.of(ticket, nowNs);
             markLost(ticket, LostReason.EXPIRED);
         }
         return ticket.state == State.LOST;
@@ -227,6 +238,7 @@ final class Tickets {
         if (markLostIfExpired(ticket, nowNs) || !ticket.isHeld()) {
             return;
         }
+        ticket.wasRenewedUntilUnreachable |= ticket.autoExtend;
         ticket.autoExtend = false;
         ticket.extendNs = NEVER;
         scheduleDeadline(ticket);
@@ -244,10 +256,13 @@ final class Tickets {
      * Handles the server's notification that a ticket expired or was released by someone else.
      * Unknown tokens are ignored.
      */
-    void dropped(long token, LostReason reason) {
+    void dropped(long token, LostReason reason, long nowNs) {
         HeldTicket ticket = held.get(token);
         if (ticket != null) {
             ticket.isGoneOnServer = true;
+            if (reason == LostReason.LEASE_OVER && ticket.isHeld()) {
+                ticket.expiryCause = ExpiryCause.of(ticket, nowNs);
+            }
             markLost(ticket, reason);
         } else if ((ticket = expired.remove(token)) != null) {
             ticket.isGoneOnServer = true;

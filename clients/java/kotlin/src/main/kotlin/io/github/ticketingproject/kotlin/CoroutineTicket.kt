@@ -15,6 +15,7 @@ import kotlinx.coroutines.future.asDeferred
 import kotlinx.coroutines.future.await
 import kotlinx.coroutines.withContext
 import java.util.concurrent.ConcurrentLinkedQueue
+import java.util.function.Supplier
 import kotlin.jvm.optionals.getOrNull
 import kotlin.time.Duration
 import kotlin.time.toJavaDuration
@@ -128,7 +129,7 @@ public class CoroutineTicket(
     ): T =
         try {
             coroutineScope {
-                java.lost().thenAccept { cancel("the ticket is lost") }
+                java.lost().thenAccept { cancel("the ticket is lost${causeSuffix()}") }
                 body(this@CoroutineTicket)
             }
         } catch (e: CancellationException) {
@@ -136,9 +137,15 @@ public class CoroutineTicket(
             // reporting a lost ticket.
             currentCoroutineContext().ensureActive()
             val reason = lostReason ?: throw e
-            val text = "the ticket for $keys with token $token is lost ($reason)"
+            val text = "the ticket for $keys with token $token is lost ($reason)${causeSuffix()}"
             throw TicketingException(TicketingException.Kind.LOST, text, reason, e)
         }
+
+    /**
+     * Returns a colon and the cause if the lease has run out. Only the Java client's own tickets
+     * supply that text, so a mock of `Ticket` sees no call.
+     */
+    private fun causeSuffix(): String = (java as? Supplier<*>)?.get() as? String ?: ""
 
     /**
      * Releases the ticket after the body has thrown, without masking the body's exception. If the

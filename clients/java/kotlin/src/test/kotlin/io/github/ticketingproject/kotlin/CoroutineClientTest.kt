@@ -26,6 +26,7 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.assertThrows
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.CountDownLatch
+import java.util.function.Supplier
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.seconds
 
@@ -115,6 +116,36 @@ class CoroutineClientTest {
             assertEquals(Kind.LOST to LostReason.OPERATOR, error.kind() to error.lostReason().get())
             assertInstanceOf(CancellationException::class.java, error.cause)
             assertNotNull(cause)
+        }
+
+    @Test
+    fun `the error and the cancellation name the cause of an expiry`() =
+        runBlocking<Unit> {
+            val ticket =
+                object : Ticket by fake.acquire("a"), Supplier<String> {
+                    override fun get() = ": the cause"
+                }
+            val error = expireDuringBody(ticket)
+            assertEquals(
+                "the ticket for [a] with token 1 is lost (EXPIRED): the cause",
+                error.message,
+            )
+            assertEquals("the ticket is lost: the cause", error.cause?.message)
+        }
+
+    @Test
+    fun `a mock's expiry has no cause`() =
+        runBlocking<Unit> {
+            val error = expireDuringBody(fake.acquire("a"))
+            assertEquals("the ticket for [a] with token 1 is lost (EXPIRED)", error.message)
+        }
+
+    private suspend fun expireDuringBody(ticket: Ticket) =
+        assertThrows<TicketingException> {
+            CoroutineTicket(ticket).hold {
+                fake.tickets().single().lose(LostReason.EXPIRED)
+                awaitCancellation()
+            }
         }
 
     @Test
