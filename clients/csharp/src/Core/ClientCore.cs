@@ -308,6 +308,8 @@ namespace Ticketing.Core
                 return;
             }
             Log(roundFailure == null ? TraceLevel.Warning : TraceLevel.Verbose, failure.Text);
+            if (roundFailure == null)
+                Tickets.OnOffline();
             roundFailure = failure;
             if (isRefused)
             {

@@ -36,6 +36,8 @@ namespace Ticketing.Core
 
         private void SendAutoExtend(HeldTicket ticket, long nowNs)
         {
+            if (ticket.State == TicketState.Held)
+                ticket.LateNs += ExpiryCause.OverdueNs(ticket, nowNs);
             ticket.ExtendNs = Deadlines.Never;
             if (ticket.State == TicketState.Confirming)
                 SendExtend(ticket, ticket.LeaseMs, Purpose.ForConfirming, nowNs);

@@ -42,6 +42,18 @@ namespace Ticketing.Core
         internal TicketState State { get; set; }
         internal LostReason? LostReason { get; set; }
 
+        /// <summary>Why the lease ran out, or null if it hasn't.</summary>
+        internal string? ExpiryCause { get; set; }
+
+        /// <summary>How late the renewals since the last confirmed one were sent, in all.</summary>
+        internal long LateNs { get; set; }
+
+        /// <summary>True if a round of connection attempts has failed since the last confirmed renewal.</summary>
+        internal bool WasOffline { get; set; }
+
+        /// <summary>True if automatic renewal is off only because the program dropped the ticket.</summary>
+        internal bool WasRenewedUntilUnreachable { get; set; }
+
         /// <summary>The time of the next automatic renewal.</summary>
         internal long ExtendNs { get; set; } = Deadlines.Never;
 
@@ -75,6 +87,8 @@ namespace Ticketing.Core
         {
             var reason = LostReason ?? Ticketing.LostReason.Expired;
             var text = $"the ticket for {Arguments.Quoted(ShownKeys)} with token {Token} is lost ({Arguments.Word(reason)})";
+            if (ExpiryCause != null && (reason == Ticketing.LostReason.Expired || reason == Ticketing.LostReason.LeaseOver))
+                text += $": {ExpiryCause}";
             return new Failure(ErrorKind.Lost, text, null, reason);
         }
 

@@ -54,7 +54,7 @@ namespace Ticketing.Core
                     return false;
                 case ReplyDropped:
                     Checks.DropReason(reply.Code);
-                    Tickets.Dropped(reply.Token, DropReasons[reply.Code]);
+                    Tickets.Dropped(reply.Token, DropReasons[reply.Code], nowNs);
                     return false;
                 case ReplyPing:
                     Requests.Settle(Requests.TakePending(reply.Id, request => request.Op == OpPing));

@@ -90,6 +90,15 @@ namespace Ticketing.Core
             ticket.ExpiresNs = Math.Max(ticket.ExpiresNs, queuedNs + leftNs - MarginNs(leftNs));
             ticket.ExtendNs = ticket.AutoExtend ? queuedNs + ticket.LeaseMs * Time.NsPerMs / ClientExtendDivisor
                                                 : Deadlines.Never;
+            ticket.LateNs = 0;
+            ticket.WasOffline = false;
+        }
+
+        /// <summary>Records that no server can be reached, so that no expiry is blamed on the program.</summary>
+        internal void OnOffline()
+        {
+            foreach (var ticket in held.Values)
+                ticket.WasOffline = true;
         }
 
         private HeldTicket Add(ulong token, Request request, long nowNs)
@@ -112,6 +121,7 @@ namespace Ticketing.Core
             if (nowNs >= ticket.ExpiresNs)
             {
                 ticket.LostReason = LostReason.Expired;
+                ticket.ExpiryCause = ExpiryCause.LateGrant;
                 Remove(ticket, TicketState.Lost);
                 core.Requests.Fail(request, ticket.Lost());
                 return;
@@ -154,6 +164,7 @@ namespace Ticketing.Core
             if (ticket.State == TicketState.Held && nowNs >= ticket.ExpiresNs)
             {
                 expired.Add(ticket);
+                ticket.ExpiryCause = ExpiryCause.Of(ticket, nowNs);
                 MarkLost(ticket, LostReason.Expired);
             }
             return ticket.State == TicketState.Lost;
@@ -178,6 +189,7 @@ namespace Ticketing.Core
         {
             if (MarkLostIfExpired(ticket, nowNs) || ticket.State != TicketState.Held)
                 return;
+            ticket.WasRenewedUntilUnreachable |= ticket.AutoExtend;
             ticket.AutoExtend = false;
             ticket.ExtendNs = Deadlines.Never;
             ScheduleDeadline(ticket);
@@ -189,11 +201,13 @@ namespace Ticketing.Core
 
         /// <summary>Handles a notification that the server dropped a ticket before this client released it.
         /// Unknown tokens are ignored.</summary>
-        internal void Dropped(ulong token, LostReason reason)
+        internal void Dropped(ulong token, LostReason reason, long nowNs)
         {
             if (held.TryGetValue(token, out var ticket))
             {
                 ticket.IsGoneOnServer = true;
+                if (reason == LostReason.LeaseOver && ticket.State == TicketState.Held)
+                    ticket.ExpiryCause = ExpiryCause.Of(ticket, nowNs);
                 MarkLost(ticket, reason);
             }
             else
