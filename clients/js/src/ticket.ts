@@ -123,7 +123,7 @@ export class Ticket implements TicketLike {
     if (this.#signal === undefined) {
       const held = this.#held;
       if (this.isLost) {
-        this.#signal = AbortSignal.abort(lostError(held));
+        this.#signal = AbortSignal.abort(lostError(held, monotonicMs()));
       } else {
         const controller = new AbortController();
         this.#signal = controller.signal;

@@ -14,6 +14,7 @@ import { extendFrame } from "../wire/frames.js";
 import { formatReference } from "./arguments.js";
 import { type Deadlines, NEVER } from "./deadlines.js";
 import type { Effects, Waiter } from "./effects.js";
+import { overdueMs } from "./expiry_cause.js";
 import { type Purpose, Request, type RequestTable } from "./requests.js";
 import type { CoreSettings } from "./settings.js";
 import { type HeldTicket, lostError, marginMs, nameOf, type TicketTable } from "./tickets.js";
@@ -70,6 +71,7 @@ export class Extending {
    * time.
    */
   sendAutoExtend(ticket: HeldTicket, nowMs: number): void {
+    if (ticket.state === "held") ticket.lateMs += overdueMs(ticket, nowMs);
     ticket.extendMs = NEVER;
     if (ticket.state === "confirming") {
       this.#sendExtend(ticket, ticket.leaseMs, "confirm", nowMs);
@@ -208,6 +210,7 @@ export class Extending {
   /** Stops renewing a ticket that the program no longer references, and lets its lease expire. */
   forget(ticket: HeldTicket, nowMs: number): void {
     if (ticket.state !== "held") return;
+    ticket.isForgotten ||= ticket.autoExtend;
     ticket.autoExtend = false;
     ticket.extendMs = NEVER;
     this.tickets.scheduleDeadline(ticket);
@@ -233,6 +236,8 @@ export class Extending {
   #updateExpiry(ticket: HeldTicket, queuedMs: number, leftMs: number): void {
     ticket.expiresMs = Math.max(ticket.expiresMs, queuedMs + leftMs - marginMs(leftMs));
     ticket.extendMs = ticket.autoExtend ? queuedMs + ticket.leaseMs / CLIENT_EXTEND_DIVISOR : NEVER;
+    ticket.lateMs = 0;
+    ticket.wasOffline = false;
   }
 
   /**

@@ -103,7 +103,7 @@ export class ReplyHandlers {
         this.#cancelled(reply);
         return false;
       case REPLY_DROPPED:
-        this.#dropped(reply);
+        this.#dropped(reply, nowMs);
         return false;
       case REPLY_PING:
         this.requests.settle(this.requests.takePending(reply.requestId, isPing), undefined);
@@ -185,8 +185,8 @@ export class ReplyHandlers {
     if (acquire !== undefined) this.requests.remove(acquire);
   }
 
-  #dropped(reply: Reply): void {
-    this.tickets.dropped(reply.token, dropReason(reply.value));
+  #dropped(reply: Reply, nowMs: number): void {
+    this.tickets.dropped(reply.token, dropReason(reply.value), nowMs);
   }
 
   #holders(reply: Reply): void {

@@ -13,6 +13,7 @@ import { releaseFrame } from "../wire/frames.js";
 import { shown, type WireKey } from "./arguments.js";
 import { type Deadlines, NEVER } from "./deadlines.js";
 import type { Effects, Waiter } from "./effects.js";
+import { expiryCause, LATE_GRANT } from "./expiry_cause.js";
 import { Extending } from "./extending.js";
 import { Request, type RequestTable } from "./requests.js";
 import type { CoreSettings } from "./settings.js";
@@ -46,6 +47,14 @@ export class HeldTicket {
   lostReason: LostReason | undefined;
   /** The connection error, if the ticket expired because no server was reachable. */
   lossCause: TicketingError | undefined;
+  /** Why the lease ran out, for messages. */
+  expiryCause: string | undefined;
+  /** How late the renewals were sent since the last confirmed one, in all. */
+  lateMs = 0;
+  /** Whether a round of connection attempts has failed since the last confirmed renewal. */
+  wasOffline = false;
+  /** Whether renewal was turned off because the program no longer references the ticket. */
+  isForgotten = false;
   /**
    * True if no more requests will be sent for this ticket, either because the client has closed or
    * because the server reported that the ticket no longer exists.
@@ -85,11 +94,13 @@ export function marginMs(sumMs: number): number {
   return (sumMs * CLIENT_EXPIRY_MARGIN_PER_MILLE) / 1000;
 }
 
-/** The error that a caller sees for a lost ticket. */
-export function lostError(ticket: HeldTicket): LostError {
+/** The error that a caller sees for a lost ticket. Pass the time if the core may not know yet. */
+export function lostError(ticket: HeldTicket, nowMs?: number): LostError {
   const reason = ticket.lostReason ?? "expired";
   const text = `the ticket for ${nameOf(ticket)} with token ${ticket.token} is lost (${reason})`;
-  return new LostError(text, reason, { cause: ticket.lossCause });
+  const isUnnoticed = nowMs !== undefined && ticket.state === "held";
+  const why = isUnnoticed ? expiryCause(ticket, nowMs) : ticket.expiryCause;
+  return new LostError(why ? `${text}: ${why}` : text, reason, { cause: ticket.lossCause });
 }
 
 /** Formats the keys of a ticket or an acquire request for use in a message. */
@@ -185,6 +196,7 @@ export class TicketTable {
   deliver(ticket: HeldTicket, request: Request, nowMs: number): void {
     if (nowMs >= ticket.expiresMs) {
       ticket.lostReason = "expired";
+      ticket.expiryCause = LATE_GRANT;
       this.remove(ticket, "lost");
       this.requests.settle(request, undefined, lostError(ticket));
       return;
@@ -213,6 +225,7 @@ export class TicketTable {
     if (ticket.state === "held" && nowMs >= ticket.expiresMs) {
       this.#expired.set(ticket.token, new WeakRef(ticket));
       this.#forgetExpired.register(ticket, ticket.token);
+      ticket.expiryCause = expiryCause(ticket, nowMs);
       this.markLost(ticket, "expired");
     }
     return ticket.state === "lost";
@@ -221,10 +234,13 @@ export class TicketTable {
   // Lost tickets.
 
   /** Handles a D frame, which reports that the server dropped a ticket. Ignores unknown tokens. */
-  dropped(token: bigint, reason: LostReason): void {
+  dropped(token: bigint, reason: LostReason, nowMs: number): void {
     const ticket = this.held.get(token);
     if (ticket !== undefined) {
       ticket.isGoneOnServer = true;
+      if (reason === "lease_over" && ticket.state === "held") {
+        ticket.expiryCause = expiryCause(ticket, nowMs);
+      }
       this.markLost(ticket, reason);
       return;
     }
