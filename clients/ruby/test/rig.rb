@@ -69,9 +69,9 @@ module Ticketing
       frames
     end
 
-    def acquire(key = 'k', lease: nil, wait_timeout: nil, limit: nil)
+    def acquire(key = 'k', lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil)
       call = Call.new
-      request = @core.acquire([key.b], [key], Options.acquire(lease, wait_timeout, nil, limit), call, @now)
+      request = @core.acquire([key.b], [key], Options.acquire(lease, wait_timeout, auto_extend, limit), call, @now)
       [call, request]
     end
 

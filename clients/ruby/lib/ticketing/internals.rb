@@ -7,5 +7,5 @@ module Ticketing
                    :Settings, :Stream, :TicketTable, :Transport, :Urls, :Wire, :Attempt, :Dialer, :LossNotices,
                    :Label, :SecretFile, :Threads, :Tls, :Unwinding, :Handshake, :LongWaits, :Scout, :Service,
                    :SettingFile, :Silence, :Welcome, :Relay, :CloseTimer, :Summary, :ExitWaits, :Names, :Resolver,
-                   :ForkWait, :Opaque
+                   :ForkWait, :Opaque, :ExpiryCause
 end

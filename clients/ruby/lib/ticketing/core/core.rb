@@ -200,6 +200,7 @@ module Ticketing
       return opening_failed(error, now_ns) if @opening
 
       log(@round_failure ? :debug : :warn, error.message)
+      @tickets.note_outage unless @round_failure
       @round_failure = error
       return unless auth
 

@@ -95,6 +95,7 @@ module Ticketing
     end
 
     def send_auto_extend(ticket, now_ns)
+      ticket.renewals_late_ns += ExpiryCause.overdue_ns(ticket, now_ns) if ticket.held?
       ticket.extend_ns = NEVER
       if ticket.state == :confirming then send_extend(ticket, ticket.lease_ms, :confirming, now_ns)
       else

@@ -33,7 +33,7 @@ module Ticketing
       when REPLY_PING then @requests.settle(@requests.take_pending(reply.id) { |r| r.op == OP_PING })
       when REPLY_DROPPED
         Wire::Checks.drop_reason(reply.code)
-        @tickets.dropped(reply.token, DROP_REASONS[reply.code])
+        @tickets.dropped(reply.token, DROP_REASONS[reply.code], now_ns)
       when REPLY_HOLDERS
         @requests.settle(@requests.take_pending(reply.id) { |r| r.op == OP_INSPECT }, value: reply.tail)
       when REPLY_OVERLOADED then read_overloaded(reply)

@@ -30,6 +30,13 @@ module Ticketing
     attr_accessor :release_answered
     # The blocks to call when the ticket is lost.
     attr_accessor :listeners
+    # Why the lease ran out, for messages.
+    attr_accessor :expiry_cause
+    # Since the last confirmed renewal: how late the renewals were sent in all, and whether a round of
+    # connection attempts has failed.
+    attr_accessor :renewals_late_ns, :was_offline
+    # True if renewal was turned off because the program no longer refers to the ticket.
+    attr_accessor :forgotten
 
     # Creates a ticket from an acquire or adopt request.
     def initialize(token, request, now_ns)
@@ -44,6 +51,7 @@ module Ticketing
       @state = :confirming
       @expires_ns = 0
       @extend_ns = NEVER
+      @renewals_late_ns = 0
       @deferred = []
       @release_waiters = []
       @listeners = []
@@ -61,8 +69,8 @@ module Ticketing
 
     def lost_error
       reason = @lost_reason || :expired
-      LostError.new("the ticket for #{Arguments.quoted(@shown_keys)} with token #{@token} is lost (#{reason})",
-                    reason:)
+      text = "the ticket for #{Arguments.quoted(@shown_keys)} with token #{@token} is lost (#{reason})"
+      LostError.new(@expiry_cause ? "#{text}: #{@expiry_cause}" : text, reason:)
     end
 
     def not_held_error
@@ -148,6 +156,7 @@ module Ticketing
       if ticket.held? && now_ns >= ticket.expires_ns
         @expired.shift until @expired.empty? || ticket.expires_ns - @expired.first.last.expires_ns <= EXPIRED_KEPT_NS
         @expired[ticket.token] = ticket
+        ticket.expiry_cause = ExpiryCause.of(ticket, now_ns)
         mark_lost(ticket, :expired)
       end
       ticket.state == :lost
@@ -164,11 +173,17 @@ module Ticketing
       end
     end
 
+    # Records that a round of connection attempts has failed, so that no expiry is blamed on the program.
+    def note_outage
+      @held.each_value { |ticket| ticket.was_offline = true }
+    end
+
     # Stops renewing a ticket that the program no longer refers to, unless the ticket has an
     # `on_lost` callback.
     def on_garbage_collected(ticket, now_ns)
       return if mark_lost_if_expired(ticket, now_ns) || !ticket.held?
 
+      ticket.forgotten ||= ticket.auto_extend
       ticket.auto_extend = false
       ticket.extend_ns = NEVER
       schedule_deadline(ticket)
@@ -179,9 +194,10 @@ module Ticketing
 
     # Handles a notification from the server that a ticket has expired or was released by someone
     # else. Notifications for unknown tokens are ignored.
-    def dropped(token, reason)
+    def dropped(token, reason, now_ns)
       if (ticket = @held[token])
         ticket.gone_on_server = true
+        ticket.expiry_cause = ExpiryCause.of(ticket, now_ns) if reason == :lease_over && ticket.held?
         mark_lost(ticket, reason)
       elsif (ticket = @expired.delete(token))
         ticket.gone_on_server = true
@@ -274,6 +290,7 @@ module Ticketing
       request = ticket.acquire
       if now_ns >= ticket.expires_ns
         ticket.lost_reason = :expired
+        ticket.expiry_cause = ExpiryCause::LATE_GRANT
         remove(ticket, :lost)
         return @core.requests.fail(request, ticket.lost_error)
       end
@@ -302,6 +319,8 @@ module Ticketing
       left_ns = lease_ms * Core::NS_PER_MS
       ticket.expires_ns = [ticket.expires_ns, queued_ns + left_ns - margin_ns(left_ns)].max
       ticket.extend_ns = next_extend_ns(ticket, queued_ns)
+      ticket.renewals_late_ns = 0
+      ticket.was_offline = false
     end
 
     # Marks the ticket as lost. Each of its pending calls and listeners is notified exactly once.
