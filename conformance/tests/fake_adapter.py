@@ -1,6 +1,7 @@
 """A fake adapter for testing the harness. A command-line argument sets its behaviour."""
 
 import os
+import signal
 import sys
 import time
 
@@ -33,6 +34,8 @@ for line in sys.stdin:
     elif verb == "ping" and mode == "dead":
         print("last words", file=sys.stderr, flush=True)
         os._exit(7)
+    elif verb == "ping" and mode.startswith("SIG"):
+        os.kill(os.getppid(), signal.Signals[mode])
     elif verb == "ping" and mode == "number":
         number = "99"
     elif verb == "ping" and mode == "garbage":

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.adapters.process import Answer
 from ticketing_conformance.capture_checks import check_captures
-from ticketing_conformance.report.html import annotate, stream_table
+from ticketing_conformance.report.frames import annotate, stream_table
 from ticketing_conformance.results import StreamText
 from ticketing_conformance.script.context import Capture, StepFailed
 from ticketing_conformance.streams import Connection, read_stream, the_spec

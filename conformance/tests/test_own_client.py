@@ -43,7 +43,7 @@ def run(command, folder, **variables):
     return done.returncode, done.stdout + done.stderr
 
 
-def run_python_client(folder, options, bug=""):
+def run_python_client(folder, options, bug="", kind="--core"):
     mutate = ["-m", "tools.mutants.mutate", str(HARNESS_DIR / "mutants/client.toml"), bug]
     adapter = str(CLONE_DIR / "clients/python/adapter/main.py")
     (folder / "adapters.toml").write_text(
@@ -51,7 +51,7 @@ def run_python_client(folder, options, bug=""):
         f"features = {json.dumps(sorted(load_languages()['python'].features))}\n"
         f"environment.PYTHONPATH = {json.dumps(str(CLONE_DIR))}\n"
     )
-    return run(f"{HARNESS} --core --adapters adapters.toml --report report -n0 {options}", folder)
+    return run(f"{HARNESS} {kind} --adapters adapters.toml --report report -n0 {options}", folder)
 
 
 def test_the_documented_command_fails_an_adapter_that_supports_nothing(folder):
@@ -76,6 +76,12 @@ def test_a_filtered_run_gives_no_verdict(folder, options):
     code, output = run_python_client(folder, options)
     assert code == 0, output
     assert "Core rules: NO VERDICT" in output
+
+
+def test_a_client_from_elsewhere_is_compared_with_the_golden_bytes(folder):
+    code, output = run_python_client(folder, "--case identity/single-key", kind="")
+    assert code == 0, output
+    assert "PASSED: mine sent the spec's golden bytes in the 1 scenario that it ran" in output
 
 
 def test_a_core_failure_quotes_its_rule_and_ignores_expectations(folder):

@@ -163,7 +163,9 @@ def test_stale_expectations_and_unknown_clients_count_as_failures(rules):
     assert code == 1
     assert "stale: no case matches behaviour/gone*" in output
     assert "adapters.toml has no client cobol" in output
-    assert "\nfake-sync  7 FAILED\n" in output
+    assert "\nFake fake      7 FAILED\n" in output
+    assert "\nFAILED: 7 cases failed with Fake fake: 7 in behaviour.\n" in output
+    assert "0 of 10 checks done; running behaviour\n" in output
     assert last_line(output) == "2 passed, 9 failed, 1 skipped"
 
 
@@ -184,7 +186,33 @@ def test_a_passing_run_exits_with_0(folder):
     folder.cases(PASSES)
     code, output = folder.run("-n0")
     assert code == 0, output
+    assert "\nPASSED: 1 check passed and none failed, in behaviour.\n" in output
+    assert "sample" not in output
     assert last_line(output) == "1 passed, 0 failed, 0 skipped"
+
+
+@pytest.mark.parametrize(
+    "options", ["--case=behaviour/passes", "-n0 --share=2/2", "-n0 -k passes", "-n2 -k passes"]
+)
+def test_a_filtered_run_is_called_a_sample(folder, options):
+    folder.cases(PASSES + "case other\n  about x\n  ping\n")
+    _, output = folder.run(*options.split())
+    assert "This is a sample: the options chose 1 of 2 checks." in output
+
+
+@pytest.mark.parametrize(
+    ("signal", "workers", "verdict"),
+    [
+        ("SIGINT", "-n0", "INCOMPLETE: Only 1 of 2 checks finished."),
+        ("SIGKILL", "-n1", "FAILED: The run had 1 error outside its checks."),
+    ],
+)
+def test_a_run_that_loses_a_check_does_not_pass(folder, signal, workers, verdict):
+    folder.cases(PASSES)
+    folder.language("signals", signal)
+    code, output = folder.run(workers)
+    assert code == 1, output
+    assert f"\n{verdict}\n" in output
 
 
 def test_a_server_does_not_inherit_ticketing_variables(folder, monkeypatch):
@@ -239,9 +267,11 @@ def test_a_missing_toolchain_is_reported_and_fails_with_require_all(folder):
     assert code == 0, output
     assert "NOT TESTED: Fake cobol: /no/such/compiler" in output
     assert "install cobol" in output
+    assert "\nPASSED WITH GAPS: " in output
     assert last_line(output) == "1 passed, 0 failed, 1 skipped"
     code, output = folder.run("-n0", "--require-all")
     assert code == 1
+    assert "NOT TESTED: Fake cobol, because its toolchain is missing." in output
     assert last_line(output) == "1 passed, 1 failed, 0 skipped"
 
 
@@ -313,7 +343,9 @@ def test_no_build_skips_the_build(folder):
     folder.cases(PASSES)
     with (folder.path / "adapters.toml").open("a") as entries:
         entries.write('build = [["false"]]\n')
-    assert "the build failed" in folder.run("-n0")[1]
+    _, output = folder.run("-n0")
+    assert "the build failed" in output
+    assert "\nFAILED: Fake fake could not be built or started.\n" in output
     assert folder.run("-n0", "--no-build")[0] == 0
 
 

@@ -9,6 +9,7 @@ import shlex
 import subprocess
 import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -26,8 +27,12 @@ from ticketing_conformance.discovery import Found, find_clients
 from ticketing_conformance.expectations import BadExpectation, load_expectations, stale
 from ticketing_conformance.mixed import CLUSTER_SUITE
 from ticketing_conformance.options import missing_files, parse_arguments
+from ticketing_conformance.plan import Plan
 from ticketing_conformance.plugin import DAEMON, EXPECTATIONS_DIR, expectations_dir, matches_case
+from ticketing_conformance.progress import is_terminal
+from ticketing_conformance.report.console import console
 from ticketing_conformance.report.files import write_report
+from ticketing_conformance.report.scope import Scope
 from ticketing_conformance.report.summary import Report, digests_of, identity_faults
 from ticketing_conformance.requirements import (
     BadRequirementLine,
@@ -36,11 +41,11 @@ from ticketing_conformance.requirements import (
     spec_requirements,
 )
 from ticketing_conformance.results import SERVER_SUITE, Result
-from ticketing_conformance.script.cases import ScriptError, load_cases
+from ticketing_conformance.script.cases import Case, ScriptError, load_cases
 from ticketing_conformance.share import WHOLE
 from ticketing_conformance.streams import the_spec
 from ticketing_conformance.suites.catalogue import CASES_DIR, all_tests, suite_paths
-from ticketing_conformance.suites.golden import stale_transcripts
+from ticketing_conformance.suites.golden import make_transcript, stale_transcripts
 from ticketing_conformance.suites.identity import SUITE as IDENTITY
 from ticketing_conformance.suites.kaitai import KaitaiBroken, compile_parser
 from ticketing_conformance.suites.lockstep import SUITE as LOCKSTEP
@@ -70,29 +75,34 @@ def find_kaitai(folder: Path, faults: list[str]) -> tuple[str, str]:
         return "", str(error)
 
 
-def ask_wireshark(results: list[Result], folder: Path, faults: list[str]) -> str:
+def ask_wireshark(results: list[Result], folder: Path, faults: list[str]) -> tuple[str, str]:
     """Use Wireshark to check the byte streams that the `identity` suite recorded.
 
-    Return a one-sentence summary for the report. Add an error to `faults` whenever Wireshark and
-    the spec's codec decode the data differently.
+    Return (summary, "") if it ran, or ("", reason) if it is missing. Add an error to `faults`
+    whenever Wireshark and the spec's codec decode the data differently.
     """
     streams = captured_of(results)
     for result in results:
         result.captured = []
     if not streams:
-        return "no streams were captured"
+        return "", ""
     try:
         found = disagreements(streams, folder)
     except WiresharkMissing as error:
-        return f"captured streams were not checked: {error}"
+        return "", str(error)
     faults += found
-    return f"{len(streams)} captured connections dissected, {len(found)} disagreements"
+    return f"{len(streams)} captured connections dissected, {len(found)} disagreements", ""
+
+
+def identity_cases() -> list[Case]:
+    """Return the scenarios of the identity suite."""
+    paths = sorted((CASES_DIR / IDENTITY).glob("*.case"))
+    return [case for path in paths for case in load_cases(path)]
 
 
 def stale_golden() -> dict[Path, str | None]:
     """Return the new text of each outdated golden transcript, or None if its case is gone."""
-    paths = sorted((CASES_DIR / IDENTITY).glob("*.case"))
-    return stale_transcripts([case for path in paths for case in load_cases(path)])
+    return stale_transcripts(identity_cases())
 
 
 def write_golden() -> int:
@@ -165,6 +175,7 @@ def pytest_arguments(options: argparse.Namespace, rest: list[str], state: Path) 
         "--show-capture=no",
         "-rN",
         "--disable-warnings",
+        "--override-ini=console_output_style=classic",
     ]
     has_workers = any(word.startswith(("-n", "--numprocesses")) for word in rest)
     if not has_workers and not options.case and chosen != [LOCKSTEP]:
@@ -281,16 +292,32 @@ def prepare(options: argparse.Namespace, suites: list[str]) -> tuple[Found, list
     return found, faults
 
 
+def scope_of(options: argparse.Namespace, found: Found) -> Scope:
+    """Return the part of the run's scope that is known before its first test."""
+    is_own = HARNESS_DIR == CLONE_DIR / "conformance" and not options.adapters
+    return Scope(
+        languages={name: language.language for name, language in options.languages.items()},
+        started=[language.name for language in found.languages],
+        without_toolchain=list(found.missing),
+        broken=list(found.broken),
+        suites=[*suite_paths(), SERVER_SUITE],
+        skips_are_reviewed=is_own and not (options.core or options.server),
+        options=shlex.join(options.arguments),
+    )
+
+
 def run_tests(
     options: argparse.Namespace,
     rest: list[str],
     found: Found,
+    scope: Scope,
     lacking: dict[str, str],
     faults: list[str],
 ) -> tuple[Report, int]:
     """Run pytest, and return the report and pytest's exit code. `faults` are the earlier ones."""
     with tempfile.TemporaryDirectory(prefix="ticketing-conformance-") as folder:
         state_path, results_path = Path(folder) / "state.json", Path(folder) / "results.json"
+        plan_path = Path(folder) / "plan.json"
         checks_streams = not options.core and chosen_suites(options) != [LOCKSTEP]
         parser, kaitai = find_kaitai(Path(folder), faults) if checks_streams else ("", "")
         state = {
@@ -301,6 +328,7 @@ def run_tests(
             "with_server": options.with_server,
             "share": options.share,
             "results": str(results_path),
+            "plan": str(plan_path),
             "kaitai": parser,
             "soak": options.soak,
             "seeds": (options.seeds.start, options.seeds.stop),
@@ -312,14 +340,26 @@ def run_tests(
         code = pytest.main(pytest_arguments(options, rest, state_path))
         recorded = json.loads(results_path.read_text()) if results_path.exists() else {}
         results = [Result.from_json(text) for text in recorded.get("results", [])]
-        wireshark = ask_wireshark(results, Path(folder), faults)
+        plan = Plan.read(plan_path)
+        wireshark, wireshark_missing = ask_wireshark(results, Path(folder), faults)
+    has_scenarios = not options.core and any(result.digest for result in results)
+    golden = map(make_transcript, identity_cases() if has_scenarios else [])
+    scope = replace(
+        scope,
+        golden={transcript.scenario: transcript for transcript in golden},
+        chosen=len(plan.suites),
+        left_out=plan.left_out,
+        is_interrupted=code == pytest.ExitCode.INTERRUPTED,
+    )
     report = Report(
         results=results,
         faults=[*faults, *recorded.get("wrong", []), *identity_faults(digests_of(results))],
         missing=found.missing,
         hellos=found.hellos,
+        scope=scope,
         kaitai=kaitai,
         wireshark=wireshark,
+        wireshark_missing=wireshark_missing,
     )
     return report, code
 
@@ -349,13 +389,15 @@ def run(options: argparse.Namespace, rest: list[str]) -> Report:
         found, faults = prepare(options, suites)
     except (BadEntry, ScriptError, BadExpectation, BadRequirementLine) as error:
         raise CannotRun(str(error)) from error
+    scope = scope_of(options, found)
     lacking = lacks() if CLUSTER_SUITE in suites else {}
     found.missing |= {name: f"this machine: {reason}" for name, reason in lacking.items()}
     if options.require_all or options.core:
         faults += [f"missing toolchain: {reason}" for reason in found.missing.values()]
         found.missing.clear()
-    report, code = run_tests(options, rest, found, lacking, faults)
-    if not (rest or options.case or options.core) and options.share == WHOLE:
+    report, code = run_tests(options, rest, found, scope, lacking, faults)
+    is_partial = rest or options.case or options.core or options.share != WHOLE
+    if not (is_partial or report.scope.is_interrupted):
         report.faults += complete_run_faults(options, suites, found, report.results)
     if code not in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED):
         report.faults.append(f"pytest exited with code {pytest.ExitCode(code).name}")
@@ -385,7 +427,8 @@ def main(arguments: list[str]) -> int:
         print(error, file=sys.stderr)
         return error.exit_code
     write_report(report, options.report)
-    print(report.console(options.report), flush=True)
+    colour = is_terminal(sys.stdout) and not os.environ.get("NO_COLOR")
+    print(console(report, options.report, colour=colour), flush=True)
     return 0 if report.green else 1
 
 

@@ -138,6 +138,7 @@ def parse_arguments(arguments: list[str]) -> tuple[argparse.Namespace, list[str]
     # argparse would read pytest's --co as an abbreviation of --core.
     arguments = ["--collect-only" if word == "--co" else word for word in arguments]
     options, rest = parser.parse_known_args(arguments)
+    options.arguments = arguments
     options.adapters = options.adapters or ""
     if options.server and not options.suite:
         options.suite = [SERVER_SUITE]

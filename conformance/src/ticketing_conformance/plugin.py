@@ -5,6 +5,7 @@ from __future__ import annotations
 import fnmatch
 import json
 import shlex
+import sys
 import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -21,6 +22,8 @@ from ticketing_conformance.adapters.languages import (
 from ticketing_conformance.expectations import Entry, Judged, judge, load_expectations
 from ticketing_conformance.lockstep.search import FIXED_SEEDS
 from ticketing_conformance.peers.server_pool import ServerPool
+from ticketing_conformance.plan import Plan
+from ticketing_conformance.progress import Progress
 from ticketing_conformance.requirements import with_text
 from ticketing_conformance.results import HARNESS_COMMAND, NO_VERDICT, SERVER_SUITE, Result
 from ticketing_conformance.share import Share, names_in
@@ -53,6 +56,9 @@ class State:
         self.with_server: bool = told["with_server"]
         self.share: Share = tuple(told["share"])
         self.results_path = Path(told["results"])
+        self.plan_path = Path(told["plan"])
+        self.unwanted = 0
+        """The number of tests that `--case` and `--with-server` have kept from being collected."""
         parser = KaitaiParser(Path(told["kaitai"])) if told["kaitai"] else None
         daemon: str = told["daemon"]
         servers = ServerPool([daemon] if daemon else None, told["leader"])
@@ -132,6 +138,7 @@ class TestItem(pytest.Item):
         super().__init__(**options)
         self._test = test
         self._state = state
+        self.suite = test.suite
 
     def runtest(self) -> None:
         """Run the test, compare its outcome with the expected one, and record the result."""
@@ -144,6 +151,7 @@ class TestItem(pytest.Item):
             result = Result("", "", "", "skipped", reason=exclusion)
         elif lacking:
             result = Result("", "", "", "skipped", reason=f"this machine: {'; '.join(lacking)}")
+            result.machine_lacks = True
         elif missing:
             result = Result("", "", "", "skipped", reason=f"the client lacks {', '.join(missing)}")
         else:
@@ -197,6 +205,8 @@ class TestFile(pytest.File):
             if state.wants(test.id) and (test.starts_server or not state.with_server):
                 name = f"{test.id.partition('/')[2]}:{test.column}"
                 yield TestItem.from_parent(self, name=name, test=test, state=state)
+            else:
+                state.unwanted += 1
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -210,17 +220,30 @@ def pytest_configure(config: pytest.Config) -> None:
     Without --ticketing-state, the plugin does nothing.
     """
     if config.getoption("--ticketing-state"):
-        config.stash[_STATE] = State(config)
+        state = config.stash[_STATE] = State(config)
         if not hasattr(config, "workerinput"):
-            config.pluginmanager.register(Gatherer(config.stash[_STATE].results_path))
+            config.pluginmanager.register(Gatherer(state.results_path))
+            if config.getoption("verbose") <= 0:
+                config.pluginmanager.register(Progress(state.plan_path, sys.stdout))
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep only the share that `--share` names. A case is in the same share for all clients."""
-    if _STATE in config.stash:
-        names = [item.name.rsplit(":", 1)[0] for item in items]
-        wanted = names_in(config.stash[_STATE].share, names)
-        items[:] = [item for item, name in zip(items, names, strict=True) if name in wanted]
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(
+    config: pytest.Config, items: list[pytest.Item]
+) -> Generator[None, None, None]:
+    """Keep only the share that `--share` names, and record what is left after pytest's filters.
+
+    A case is in the same share for all clients.
+    """
+    if (state := config.stash.get(_STATE, None)) is None:
+        return (yield)
+    whole = len(items) + state.unwanted
+    names = [item.name.rsplit(":", 1)[0] for item in items]
+    wanted = names_in(state.share, names)
+    items[:] = [item for item, name in zip(items, names, strict=True) if name in wanted]
+    yield
+    suites = {it.nodeid: it.suite if isinstance(it, TestItem) else SERVER_SUITE for it in items}
+    Plan(suites, whole - len(items)).write(state.plan_path)
 
 
 def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Collector | None:
@@ -309,14 +332,14 @@ class Gatherer:
         self._wrong: list[str] = []
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """Record a test's result, or the error if its setup or teardown failed."""
+        """Record a test's result, or the error if its setup, teardown or worker failed."""
         values = [value for name, value in report.user_properties if name == PROPERTY]
         if report.when == "call" or (report.when == "setup" and not report.passed):
             if values:
                 self._results.append(str(values[-1]))
             elif report.failed:
                 self._wrong.append(f"{report.nodeid}: {_last_line(report.longreprtext)}")
-        elif report.when == "teardown" and report.failed:
+        elif report.failed:
             self._wrong.append(f"{report.nodeid}: {_last_line(report.longreprtext)}")
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:

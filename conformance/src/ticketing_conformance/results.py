@@ -60,6 +60,8 @@ class Result:
     """The harness's options that chose the servers, quoted for a shell."""
     harness: str = HARNESS_COMMAND
     """The command that starts the harness for this client, quoted for a shell."""
+    machine_lacks: bool = False
+    """Whether the test was skipped because this machine lacks a tool or a privilege."""
 
     @property
     def again(self) -> str:

@@ -7,15 +7,18 @@ from dataclasses import asdict
 from pathlib import Path
 from xml.sax.saxutils import escape, quoteattr
 
-from ticketing_conformance.report.html import PAGE_START, write_site
-from ticketing_conformance.report.summary import OUTCOMES, Report, cell_text
+from ticketing_conformance.report.html import write_site
+from ticketing_conformance.report.markdown import MARKDOWN_START, markdown
+from ticketing_conformance.report.markup import PAGE_START
+from ticketing_conformance.report.summary import OUTCOMES, Report
+from ticketing_conformance.report.verdict import verdict_of
 from ticketing_conformance.results import Result
 from ticketing_conformance.streams import the_spec
 
 _STARTS = {
     "report.json": '{\n "spec_digest": ',
     "junit.xml": '<?xml version="1.0" encoding="utf-8"?>\n<testsuites>\n<',
-    "report.md": "# Conformance\n\nSpec digest ",
+    "report.md": MARKDOWN_START,
     "index.html": PAGE_START,
 }
 """How the report's files begin, which tells them from a user's files with the same names."""
@@ -47,10 +50,12 @@ def write_report(report: Report, folder: Path) -> None:
 
 def report_json(report: Report) -> str:
     """Return the complete report as JSON."""
+    verdict = verdict_of(report)
     return json.dumps(
         {
             "spec_digest": the_spec().digest,
             "counts": {outcome: report.count(outcome) for outcome in OUTCOMES},
+            "verdict": [line.text for line in (verdict.headline, *verdict.lines)],
             "clients": {
                 name: {**asdict(hello), "features": sorted(hello.features)}
                 for name, hello in report.hellos.items()
@@ -120,46 +125,3 @@ def _junit_case(result: Result) -> list[str]:
 
 def _xml_text(text: str) -> str:
     return "".join(c if c in "\n\t" or " " <= c <= "\ud7ff" else "?" for c in text)
-
-
-def markdown(report: Report) -> str:
-    """Return the report as Markdown, for a terminal or a pull request."""
-    lines = ["# Conformance", "", f"Spec digest `{the_spec().digest}`.", ""]
-    lines.append(", ".join(f"{report.count(outcome)} {outcome}" for outcome in OUTCOMES) + ".")
-    lines += ["", *(f"{said}." for said in report.other_readers())]
-    lines += [f"- {line}" for line in report.core_lines()]
-    lines += ["", "| suite | " + " | ".join(report.columns) + " |"]
-    lines.append("| --- |" + " --- |" * len(report.columns))
-    for suite in report.suites:
-        cells = [cell_text(report.cell(suite, column)) for column in report.columns]
-        lines.append(f"| {suite} | " + " | ".join(cells) + " |")
-    problems = [result for result in report.results if result.outcome != "passed"]
-    if report.faults or problems or report.missing:
-        lines += ["", "## Not passed", ""]
-        lines += [f"- failed: {fault}" for fault in report.faults]
-        lines += [f"- not tested: {reason}" for reason in report.missing.values()]
-        lines += [
-            f"- {r.outcome}: `{r.id}` with {r.column}: {r.reason.splitlines()[-1].strip()}"
-            for r in problems
-        ]
-    if report.digests:
-        lines += ["", "## Identity: SHA-256 of what each client sent", ""]
-        lines.append("| scenario | " + " | ".join(report.identity_clients) + " |")
-        lines.append("| --- |" + " --- |" * len(report.identity_clients))
-        for scenario in sorted(report.digests):
-            cells = [f"`{report.identity_cell(scenario, c)}`" for c in report.identity_clients]
-            lines.append(f"| {scenario} | " + " | ".join(cells) + " |")
-    named = sum(1 for _, tests in report.coverage if tests)
-    lines += [
-        "",
-        "## Requirements",
-        "",
-        f"{named} of {len(report.coverage)} named by a passed test.",
-    ]
-    lines += [
-        f"- {known.id} ({known.side}, {known.level}): {report.elsewhere.get(known.id, 'nowhere')}"
-        for known, tests in report.coverage
-        if not tests and known.id not in report.failures
-    ]
-    lines += [f"- {name}: {len(failed)} failed" for name, failed in sorted(report.failures.items())]
-    return "\n".join(lines) + "\n"

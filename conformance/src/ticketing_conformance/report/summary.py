@@ -1,18 +1,19 @@
-"""The test run report and its console summary."""
+"""The results of a run, from which every form of the report is made."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
 
 from ticketing_conformance.adapters.process import Hello
 from ticketing_conformance.core_verdict import CoreVerdict
+from ticketing_conformance.report.scope import Scope
 from ticketing_conformance.requirements import Requirement, load_elsewhere, spec_requirements
-from ticketing_conformance.results import Result, client_of
+from ticketing_conformance.results import SERVER_SUITE, Result, client_of
 
 OUTCOMES = ("passed", "failed", "skipped")
+_SUITE_ORDER = ("vectors", "identity", "behaviour", "hostile", "faults", "lockstep", "mixed")
 
 
 @dataclass
@@ -23,10 +24,13 @@ class Report:
     faults: list[str]
     missing: Mapping[str, str]
     hellos: Mapping[str, Hello]
+    scope: Scope
     kaitai: str = ""
     """The reason the Kaitai check of the recorded streams didn't run, or "" if it ran."""
     wireshark: str = ""
-    """A one-sentence summary of the Wireshark check."""
+    """A one-sentence summary of the Wireshark check, or "" if it didn't run."""
+    wireshark_missing: str = ""
+    """The reason that Wireshark could not check the recorded streams, if there were any."""
     requirements: list[Requirement] = field(default_factory=spec_requirements)
     elsewhere: Mapping[str, str] = field(default_factory=load_elsewhere)
     """Maps a requirement id to the place where that requirement is tested.
@@ -81,20 +85,35 @@ class Report:
         """
         return digests_of(self.results)
 
+    @property
+    def other_faults(self) -> list[str]:
+        """The faults, except those that the comparison of the clients' bytes shows."""
+        compared = identity_faults(self.digests)
+        return [fault for fault in self.faults if fault not in compared]
+
     @cached_property
-    def identity_clients(self) -> list[str]:
-        """The clients that ran the identity suite. Each has a column in the suite's table."""
-        return sorted({client_of(column) for row in self.digests.values() for column in row})
+    def skips(self) -> list[Result]:
+        """The skipped tests, except those that need something that this machine lacks."""
+        return [it for it in self.results if it.outcome == "skipped" and not it.machine_lacks]
 
-    def identity_cell(self, scenario: str, client: str) -> str:
-        """Return the digest of the bytes that a client sent in a scenario.
+    @cached_property
+    def expected_failures(self) -> list[Result]:
+        """The tests that count as passed, because they failed as the expectations say."""
+        return [result for result in self.results if result.outcome == "passed" and result.reason]
 
-        Returns a dash if the client didn't run the scenario, and several digests if the client's
-        APIs sent different bytes.
-        """
-        row = self.digests[scenario]
-        found = {digest for column, digest in row.items() if client_of(column) == client}
-        return " ≠ ".join(sorted(found)) or "-"
+    def results_of(self, client: str) -> list[Result]:
+        """Return a client's own results, with all its APIs."""
+        return [
+            result
+            for result in self.results
+            if result.suite != SERVER_SUITE and client in (result.column, client_of(result.column))
+        ]
+
+    @staticmethod
+    def in_order(suites: Iterable[str]) -> list[str]:
+        """Return each of these suites once, beginning with those that are closest to the bytes."""
+        names = set(suites)
+        return [*(it for it in _SUITE_ORDER if it in names), *sorted(names - {*_SUITE_ORDER})]
 
     @cached_property
     def coverage(self) -> list[tuple[Requirement, list[str]]]:
@@ -116,25 +135,19 @@ class Report:
                     by_requirement.setdefault(name, []).append(result)
         return by_requirement
 
-    def console(self, folder: Path | None = None) -> str:
-        """Return the console summary: errors, the results table, the report's path and totals."""
-        lines = [""]
-        for fault in self.faults:
-            lines.append(f"FAILED: {fault}")
-        for reason in self.missing.values():
-            lines.append(f"SKIPPED, NOT TESTED: {reason}")
-        lines += [f"{r.id}: {note}" for r in self.results for note in r.notes]
-        lines += ["", *self.table(), "", *self.other_readers(), *self.core_lines()]
-        if folder:
-            lines.append(f"Report: {folder.resolve() / 'index.html'}")
-        lines.append(", ".join(f"{self.count(outcome)} {outcome}" for outcome in OUTCOMES))
-        return "\n".join(lines)
-
     def other_readers(self) -> list[str]:
         """Return one-sentence summaries of the Kaitai and Wireshark checks."""
         if self.core:
             return []
-        return [self._kaitai(), f"Wireshark: {self.wireshark or 'no streams were captured'}"]
+        wireshark = self.wireshark or "no streams were captured"
+        if self.wireshark_missing:
+            wireshark = f"captured streams were not checked: {self.wireshark_missing}"
+        return [self._kaitai(), f"Wireshark: {wireshark}"]
+
+    def reader_findings(self) -> list[str]:
+        """Return the summaries of those two checks, but only if they have read something."""
+        has_read = (any(result.kaitai_streams for result in self.results), bool(self.wireshark))
+        return [said for said, read in zip(self.other_readers(), has_read, strict=False) if read]
 
     def _kaitai(self) -> str:
         if self.kaitai:
@@ -143,17 +156,6 @@ class Report:
         if not read:
             return "Kaitai: no streams were captured"
         return f"Kaitai: {read} captured streams read as the codec reads them"
-
-    def table(self) -> list[str]:
-        """Return a plain-text table with a row for each client, as a list of lines."""
-        rows = [["passed", *self.suites]]
-        for column in self.columns:
-            rows.append([column, *(_short(self.cell(suite, column)) for suite in self.suites)])
-        widths = [max(len(row[i]) for row in rows) for i in range(len(rows[0]))]
-        return [
-            "  ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip()
-            for row in rows
-        ]
 
 
 def digests_of(results: Iterable[Result]) -> dict[str, dict[str, str]]:
@@ -178,19 +180,9 @@ def identity_faults(digests: Mapping[str, Mapping[str, str]]) -> list[str]:
     return faults
 
 
-def _short(counts: Mapping[str, int]) -> str:
-    """Return a narrow table cell: `12`, `12/13` if one was skipped, or `1 FAILED`."""
-    if counts["failed"]:
-        return f"{counts['failed']} FAILED"
-    if counts["skipped"]:
-        return f"{counts['passed']}/{sum(counts.values())}"
-    return str(counts["passed"] or "-")
-
-
-def cell_text(counts: Mapping[str, int]) -> str:
-    """Return a table cell such as `12 passed, 1 failed`, or a dash if there were no tests."""
-    if not any(counts.values()):
-        return "-"
-    parts = [f"{counts['passed']} passed"]
-    parts += [f"{counts[outcome]} {outcome}" for outcome in OUTCOMES[1:] if counts[outcome]]
-    return ", ".join(parts)
+def by_reason(results: Iterable[Result]) -> dict[str, list[Result]]:
+    """Group results by their reason, with the largest group first."""
+    groups: dict[str, list[Result]] = {}
+    for result in results:
+        groups.setdefault(result.reason, []).append(result)
+    return dict(sorted(groups.items(), key=lambda group: (-len(group[1]), group[0])))
