@@ -167,7 +167,7 @@ def test_the_documented_command_lines_parse(page: str) -> None:
     lines = re.findall(r"^(?:\S+/)?ticketing (.*)$", text, re.MULTILINE)
     assert lines
     for line in lines:
-        parse(shlex.split(line.removesuffix(" || exit")))
+        parse(shlex.split(line.removesuffix(" || exit").replace("$ticket", "7:k")))
 
 
 def test_every_exit_code_and_option_is_on_the_page() -> None:

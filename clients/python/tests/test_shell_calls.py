@@ -48,6 +48,50 @@ def test_release_lets_the_server_tell_the_holder(server: ServerThread) -> None:
     assert f"is lost ({LostReason.OTHER_CLIENT.value})" in errors
 
 
+@pytest.mark.parametrize(
+    ("key", "typed"),
+    [
+        ("orders/42", "orders/42"),
+        ("orders/42", "orders%2F42"),
+        ("team:café 1", "team:café 1"),
+        ("a/%41", "a/%2541"),
+        ("a/100%", "a/100%"),
+        ("a/\udcff", "a/\udcff"),
+    ],
+)
+def test_release_takes_the_key_as_inspect_does(server: ServerThread, key: str, typed: str) -> None:
+    token = finish(server.url, "acquire", key).stdout.partition(":")[0]
+    assert finish(server.url, "release", f"{token}:{typed}").returncode == 0
+    assert_empty(server)
+
+
+def test_release_with_another_key_frees_nothing(server: ServerThread) -> None:
+    token = finish(server.url, "acquire", "a/%41").stdout.partition(":")[0]
+    done = finish(server.url, "release", f"{token}:a/%41")
+    assert (done.returncode, "'a/A'" in done.stderr) == (76, True)
+    assert server.counters().tickets == 1
+
+
+@pytest.mark.parametrize(
+    ("command", "reference", "sentence"),
+    [
+        ("release", "7:a\nb", "control character: write it as %0A"),
+        ("release", "7:a\x9bb", "control character: write it as %C2%9B"),
+        ("release", "orders/42", "takes TOKEN:KEY, where TOKEN is the ticket's number"),
+        ("release", "0:orders/42", "takes TOKEN:KEY, where TOKEN is the ticket's number"),
+        ("release", "7:", "the key is empty"),
+        ("release", f"7:{'/' * 129}", "the key has 129 bytes"),
+        ("extend", "7:orders/42", "takes only what `ticketing acquire` printed"),
+    ],
+)
+def test_a_bad_reference_names_its_fault(
+    server: ServerThread, command: str, reference: str, sentence: str
+) -> None:
+    done = finish(server.url, command, reference)
+    assert done.returncode == 64
+    assert sentence in done.stderr
+
+
 def test_a_release_whose_first_answer_is_lost_succeeds() -> None:
     requests = []
 

@@ -33,6 +33,8 @@ from ticketing._cli.requests import (
     key_set,
     limit_of,
     prefix_of,
+    printed_reference_of,
+    reference_of,
     shell_command,
     split,
 )
@@ -187,15 +189,21 @@ def _add_acquire(commands: argparse._SubParsersAction[_Parser]) -> None:
 
 def _add_extend_and_release(commands: argparse._SubParsersAction[_Parser]) -> None:
     extend = commands.add_parser("extend", help="extend the lease of a ticket")
-    release = commands.add_parser("release", help="release a ticket")
-    for parser in (extend, release):
-        parser.add_argument(
-            "reference",
-            metavar="REFERENCE",
-            type=str.strip,
-            help="what `ticketing acquire` printed",
-        )
+    extend.add_argument(
+        "reference",
+        metavar="REFERENCE",
+        type=_checked(printed_reference_of),
+        help="what `ticketing acquire` printed",
+    )
     _add_duration(extend, "--lease", "30s", "the lease ends this long from now, never earlier")
+    release = commands.add_parser("release", help="release a ticket")
+    release.add_argument(
+        "reference",
+        metavar="REFERENCE",
+        type=_checked(reference_of),
+        help="what `ticketing acquire` printed, or TOKEN:KEY with the complete key;"
+        " write a percent sign as %%25",
+    )
 
 
 def _add_check(commands: argparse._SubParsersAction[_Parser]) -> None:

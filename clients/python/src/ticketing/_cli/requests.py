@@ -3,14 +3,23 @@
 # Annotations are evaluated in this module, because NamedTuple would compile postponed ones.
 
 import os
+import re
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from ticketing._cli.outcomes import Exit
-from ticketing._core.arguments import shown_key, wire_key, wire_set
+from ticketing._core.arguments import (
+    format_reference,
+    parse_reference,
+    shown_key,
+    unescape,
+    wire_key,
+    wire_set,
+)
 from ticketing._core.durations import seconds_of
 from ticketing._core.keys import Key
 from ticketing._wire import constants_gen as c
+from ticketing._wire.frames import is_control
 from ticketing.errors import InvalidArgumentError
 
 LEASE_MIN_S = 1.0
@@ -126,6 +135,29 @@ def key_of(text: str) -> Key:
     key = shown_key(os.fsencode(text))
     wire_key(key)
     return key
+
+
+def printed_reference_of(text: str) -> str:
+    """Return a reference as `ticketing acquire` prints it. Raise ValueError for any other word."""
+    try:
+        parse_reference(text.strip())
+    except InvalidArgumentError:
+        raise ValueError(f"takes only what `ticketing acquire` printed (got {text!r})") from None
+    return text.strip()
+
+
+def reference_of(text: str) -> str:
+    """Return the reference for `TOKEN:KEY`, whose key may be escaped or plain.
+
+    Raise ValueError if the word is invalid.
+    """
+    token, colon, key = text.strip().partition(":")
+    if not (colon and re.fullmatch("[0-9]{1,20}", token) and 1 <= int(token) < 2**64):
+        raise ValueError(f"takes TOKEN:KEY, where TOKEN is the ticket's number (got {text!r})")
+    if control := next(filter(is_control, key), None):
+        escaped = "".join(f"%{byte:02X}" for byte in control.encode())
+        raise ValueError(f"has a control character: write it as {escaped} (got {text!r})")
+    return format_reference(int(token), wire_key(unescape(os.fsencode(key))))
 
 
 def prefix_of(text: str) -> bytes:

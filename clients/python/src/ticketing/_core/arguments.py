@@ -228,6 +228,11 @@ def format_reference(token: int, key: bytes) -> str:
     return f"{token}:{escaped}"
 
 
+def unescape(key: bytes) -> bytes:
+    """Return a reference's key with each `%XX` replaced by its byte."""
+    return re.sub(rb"%([0-9A-Fa-f]{2})", lambda match: bytes([int(match[1], 16)]), key)
+
+
 def parse_reference(reference: str) -> tuple[int, bytes]:
     """Parse a hand-over reference into its token and key.
 
@@ -235,10 +240,7 @@ def parse_reference(reference: str) -> tuple[int, bytes]:
     """
     match = re.fullmatch(_REFERENCE, reference) if isinstance(reference, str) else None
     if match is not None:
-        token = int(match[1])
-        key = re.sub(
-            rb"%([0-9A-Fa-f]{2})", lambda m: bytes([int(m[1], 16)]), match[2].encode("ascii")
-        )
+        token, key = int(match[1]), unescape(match[2].encode("ascii"))
         if 1 <= token < 2**64 and len(key) <= c.KEY_BYTES_MAX:
             return token, key
     raise InvalidArgumentError(
