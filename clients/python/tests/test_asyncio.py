@@ -86,6 +86,21 @@ def test_acquire_is_a_coroutine_too(server: ServerThread) -> None:
     assert_empty(server)
 
 
+def test_a_block_on_an_awaited_client_says_what_to_do(server: ServerThread) -> None:
+    async def main() -> None:
+        client = await ticketing.connect(server.url)
+        advice = r"opened once: .*leave out the `await`.*call `close\(\)` yourself"
+        with pytest.raises(ticketing.ClosedError, match=advice):
+            async with client:
+                pass
+        await client.ping()
+        await client.close()
+        with pytest.raises(ticketing.ClosedError, match=r"opened once: this one is closed"):
+            await client
+
+    run(main)
+
+
 def test_a_plain_with_raises_an_error_that_suggests_async_with(server: ServerThread) -> None:
     async def main() -> None:
         client = ticketing.connect(server.url)

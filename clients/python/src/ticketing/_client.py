@@ -89,7 +89,13 @@ class Client:
         if self._options.lazy:
             return self
         if self._was_opened:
-            raise ClosedError("a client can only be opened once")
+            advice = (
+                "this one is closed, so connect again"
+                if self._closed
+                else "in `async with await connect()`, leave out the `await`. If the client is"
+                " already open, use it without `async with`, and call `close()` yourself"
+            )
+            raise ClosedError(f"a client can only be opened once: {advice}")
         driver = self._start_driver()
         opened = driver.loop.create_future()
         driver.core.open(opened, now_ns())
