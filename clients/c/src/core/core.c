@@ -173,6 +173,7 @@ static void on_round_failed(struct tk_core *core, const ticketing_error *error, 
     }
     tk_log(core, core->round_has_failed || core->is_closing ? TICKETING_LOG_DEBUG : TICKETING_LOG_WARNING, "%s",
            error->text);
+    core->failed_rounds++;
     core->round_has_failed = true;
     core->round_failure = *error;
     if (core->is_closing)

@@ -62,6 +62,7 @@
 
 #define TK_NS_PER_MS INT64_C(1000000)
 #define TK_NS_PER_S INT64_C(1000000000)
+#define TK_OVERDUE_NS (100 * TK_NS_PER_MS) /* A deadline that is later than this shows a stall. */
 
 struct tk_core;
 
@@ -188,6 +189,19 @@ enum tk_ticket_state {
     TK_HANDED_OVER
 };
 
+enum tk_expiry_cause {
+    TK_CAUSE_NONE,
+    TK_CAUSE_RENEWAL_OFF,
+    TK_CAUSE_NOT_CALLED,
+    TK_CAUSE_UNCONFIRMED,
+    TK_CAUSE_LATE_GRANT,
+    TK_CAUSE_FORK
+};
+
+struct tk_cause_text {
+    char text[120];
+};
+
 struct tk_ticket {
     struct tk_entry entry; /* by token, while replies about the ticket still matter */
     struct tk_core *core;
@@ -201,10 +215,14 @@ struct tk_ticket {
     int64_t granted_ns, expires_ns, extend_ns;
     enum tk_ticket_state state;
     ticketing_lost_reason reason;
-    struct tk_request *extending; /* the extend in flight, if any */
-    struct tk_list deferred;      /* owned: extends queued behind the one in flight */
-    bool is_gone_on_server;       /* no release is sent for it; shutting down sets this too */
-    bool refusal_logged;          /* a forbidden renewal was logged, so retries stay quiet */
+    enum tk_expiry_cause cause;
+    int64_t late_ns;               /* how late its deadlines were since the last confirmed renewal, in all */
+    uint64_t failed_rounds_before; /* the core's `failed_rounds` at that renewal, or at the grant */
+    bool is_inherited;             /* a forked child's copy */
+    struct tk_request *extending;  /* the extend in flight, if any */
+    struct tk_list deferred;       /* owned: extends queued behind the one in flight */
+    bool is_gone_on_server;        /* no release is sent for it; shutting down sets this too */
+    bool refusal_logged;           /* a forbidden renewal was logged, so retries stay quiet */
     bool release_sent, release_completed;
     ticketing_error *release_error;
     struct tk_list release_calls, loss_calls;
@@ -243,7 +261,8 @@ struct tk_core {
     struct tk_list closing;
     bool is_closing, is_closed;
     char close_reason[200];
-    bool round_has_failed; /* reset on connecting, so each outage is logged once */
+    uint64_t failed_rounds; /* since the client was opened */
+    bool round_has_failed;  /* reset on connecting, so each outage is logged once */
     ticketing_error round_failure;
 };
 
@@ -355,8 +374,15 @@ void tk_fail_extends(struct tk_ticket *ticket, const ticketing_error *error);
 void tk_fail_deferred(struct tk_ticket *ticket, const ticketing_error *error);
 void tk_ticket_remove(struct tk_ticket *ticket, enum tk_ticket_state state);
 void tk_revalidate_tickets(struct tk_core *core, int64_t now_ns);
-void tk_on_dropped(struct tk_core *core, uint64_t token, ticketing_lost_reason reason);
+void tk_on_dropped(struct tk_core *core, uint64_t token, ticketing_lost_reason reason, int64_t now_ns);
 void tk_mark_all_lost(struct tk_core *core, ticketing_lost_reason reason, bool released_later);
+
+/* Adds the delay of a held ticket's overdue deadline to its `late_ns`. */
+void tk_count_lateness(struct tk_ticket *ticket, int64_t now_ns);
+/* Sets the `cause` of a held ticket whose lease has run out. */
+void tk_find_expiry_cause(struct tk_ticket *ticket, int64_t now_ns);
+/* Returns what the ticket's `cause` appends to its error, which may be nothing. */
+struct tk_cause_text tk_expiry_cause_text(const struct tk_ticket *ticket);
 
 void tk_release(struct tk_ticket *ticket, struct tk_call *call, int64_t now_ns);
 void tk_on_release_reply(struct tk_request *request, bool released, int64_t now_ns);

@@ -1,6 +1,5 @@
 #include "core.h"
 
-#define OVERDUE_NS (100 * TK_NS_PER_MS)
 #define STALL_ALLOWANCE_NS_MAX TK_NS_PER_S
 /* Enough for the steps of a TLS connection. A client that is always late must still leave a dead server. */
 enum { STALLS_MAX = 4 };
@@ -76,7 +75,10 @@ struct tk_alarm *tk_pop_due(struct tk_deadlines *deadlines, int64_t now_ns)
     return alarm;
 }
 
-bool tk_alarm_is_overdue(const struct tk_alarm *alarm, int64_t now_ns) { return now_ns - alarm->due_ns > OVERDUE_NS; }
+bool tk_alarm_is_overdue(const struct tk_alarm *alarm, int64_t now_ns)
+{
+    return now_ns - alarm->due_ns > TK_OVERDUE_NS;
+}
 
 bool tk_alarm_allow_for_stall(struct tk_deadlines *deadlines, struct tk_alarm *alarm, int64_t now_ns)
 {

@@ -56,6 +56,8 @@ void tk_send_extend(struct tk_ticket *ticket, uint32_t lease_ms, enum tk_purpose
 
 void tk_send_auto_extend(struct tk_ticket *ticket, int64_t now_ns)
 {
+    if (ticket->state == TK_HELD)
+        tk_count_lateness(ticket, now_ns);
     ticket->extend_ns = TK_NEVER;
     if (ticket->state == TK_CONFIRMING)
         tk_send_extend(ticket, ticket->lease_ms, TK_FOR_CONFIRMING, now_ns);

@@ -196,7 +196,7 @@ const char *tk_read_reply(struct tk_core *core, const struct tk_reply *reply, in
     case TICKETING_REPLY_CANCELLED:
         return read_cancelled(core, reply);
     case TICKETING_REPLY_DROPPED:
-        tk_on_dropped(core, reply->token, reasons[reply->code]);
+        tk_on_dropped(core, reply->token, reasons[reply->code], now_ns);
         return NULL;
     case TICKETING_REPLY_PING:
         return read_ping(core, reply);

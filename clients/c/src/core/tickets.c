@@ -29,8 +29,8 @@ ticketing_error tk_lost_error(const struct tk_ticket *ticket)
     static const char *const reasons[] = {"expired",  "lease_over", "operator",   "other_client",
                                           "not_held", "expired",    "taken_over", "closed"};
     ticketing_error error =
-        tk_error(TICKETING_LOST, "the ticket for %s with token %llu is lost (%s)", tk_quote(ticket->keys).text,
-                 (unsigned long long)ticket->entry.key, reasons[ticket->reason]);
+        tk_error(TICKETING_LOST, "the ticket for %s with token %llu is lost (%s)%s", tk_quote(ticket->keys).text,
+                 (unsigned long long)ticket->entry.key, reasons[ticket->reason], tk_expiry_cause_text(ticket).text);
     error.reason = ticket->reason ? ticket->reason : TICKETING_LOST_EXPIRED;
     return error;
 }
@@ -85,6 +85,7 @@ static struct tk_ticket *add_ticket(struct tk_core *core, uint64_t token, struct
     ticket->acquire_id = request->entry.key;
     ticket->acquire = request;
     ticket->granted_ns = now_ns;
+    ticket->failed_rounds_before = core->failed_rounds;
     ticket->extend_ns = TK_NEVER;
     tk_list_init(&ticket->deferred);
     tk_list_init(&ticket->release_calls);
@@ -102,6 +103,9 @@ struct tk_ticket *tk_ticket_inherit(struct tk_core *core, const struct tk_ticket
     ticket->keys = tk_keys_ref(parents->keys);
     ticket->state = parents->state;
     ticket->reason = parents->reason;
+    ticket->cause = parents->cause;
+    ticket->late_ns = parents->late_ns;
+    ticket->is_inherited = true;
     ticket->expires_ns = parents->expires_ns;
     ticket->extend_ns = TK_NEVER;
     tk_list_init(&ticket->deferred);
@@ -166,6 +170,7 @@ void tk_ticket_deliver(struct tk_ticket *ticket, int64_t now_ns)
     ticket->acquire = NULL;
     if (now_ns >= ticket->expires_ns) {
         ticket->reason = TICKETING_LOST_EXPIRED;
+        ticket->cause = TK_CAUSE_LATE_GRANT;
         tk_ticket_remove(ticket, TK_LOST);
         ticketing_error error = tk_lost_error(ticket);
         tk_settle(core, request, NULL, &error);
@@ -208,8 +213,10 @@ void tk_ticket_on_deadline(struct tk_ticket *ticket, int64_t now_ns)
 
 bool tk_mark_lost_if_expired(struct tk_ticket *ticket, int64_t now_ns)
 {
-    if (ticket->state == TK_HELD && now_ns >= ticket->expires_ns)
+    if (ticket->state == TK_HELD && now_ns >= ticket->expires_ns) {
+        tk_find_expiry_cause(ticket, now_ns);
         tk_mark_lost(ticket, TICKETING_LOST_EXPIRED);
+    }
     return ticket->state == TK_LOST;
 }
 
@@ -218,6 +225,8 @@ void tk_update_expiry(struct tk_ticket *ticket, int64_t queued_ns, uint32_t leas
     int64_t left_ns = lease_ms * TK_NS_PER_MS;
     ticket->expires_ns = tk_later(ticket->expires_ns, queued_ns + left_ns - margin_of(left_ns));
     ticket->extend_ns = TK_NEVER;
+    ticket->late_ns = 0;
+    ticket->failed_rounds_before = ticket->core->failed_rounds;
     if (ticket->auto_extend)
         ticket->extend_ns = queued_ns + ticket->lease_ms * TK_NS_PER_MS / TICKETING_CLIENT_EXTEND_DIVISOR;
 }
@@ -242,13 +251,15 @@ void tk_revalidate_tickets(struct tk_core *core, int64_t now_ns)
 /* Lost tickets. */
 
 /* Handles the server's notice that it has dropped a ticket. Unknown tokens are ignored. */
-void tk_on_dropped(struct tk_core *core, uint64_t token, ticketing_lost_reason reason)
+void tk_on_dropped(struct tk_core *core, uint64_t token, ticketing_lost_reason reason, int64_t now_ns)
 {
     struct tk_entry *entry = tk_table_find(&core->tickets, token);
     if (entry == NULL)
         return;
     struct tk_ticket *ticket = tk_ticket_ref(TK_CONTAINER(entry, struct tk_ticket, entry));
     ticket->is_gone_on_server = true;
+    if (reason == TICKETING_LOST_LEASE_OVER && ticket->state == TK_HELD)
+        tk_find_expiry_cause(ticket, now_ns);
     if (is_held(ticket))
         tk_mark_lost(ticket, reason);
     else
