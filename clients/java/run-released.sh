@@ -21,6 +21,8 @@ while [ $# -gt 0 ]; do
     ls "$old/examples/quickstart/src/main/java/Main.java" "$old/kotlin/src/test/kotlin/Quickstart.kt" \
         "$client/released/$2/Application.java"
     find "$old/examples" "$client/released/$2" -name '*.java' -o -name '*.kt'
+    # A release that reuses an earlier one's programs may add its own.
+    find "$client/released" -path "*/$(basename "$1")/Application.java"
     shift 2
 done > "$work/sources"
 

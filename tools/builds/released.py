@@ -21,6 +21,7 @@ COMMITS = (
     "967af443",
     "5786e1ec",
     "58a0f58f",
+    "96aa00e4",
 )
 """The released commits, oldest first."""
 BUILT = (*COMMITS[:2], COMMITS[-1])
@@ -29,8 +30,11 @@ BUILT = (*COMMITS[:2], COMMITS[-1])
 They are the only one of protocol 4, the first of protocol 5, and the newest, whose API contains
 those of the releases before it.
 """
-REUSING = ("5786e1ec", "58a0f58f")
-"""The releases that changed no stored format, and added no name or call to a client or a server."""
+REUSING = ("5786e1ec", "58a0f58f", "96aa00e4")
+"""The releases that changed no stored format, and use the fixtures and programs of an earlier one.
+
+96aa00e4 added a call to Java's client, which alone has a program for it.
+"""
 RECORDED = tuple(commit for commit in COMMITS if commit not in REUSING)
 """The releases that have fixtures and programs of their own."""
 
