@@ -267,9 +267,12 @@ func (c *core) onRoundFailed(err *Error, nowNs int64) {
 		}
 		return
 	}
-	level := slog.LevelWarn
-	if c.roundFailure != nil {
-		level = slog.LevelDebug
+	level := slog.LevelDebug
+	if c.roundFailure == nil {
+		level = slog.LevelWarn
+		for _, t := range c.tickets.held {
+			t.wasOffline = true
+		}
 	}
 	c.roundFailure = err
 	c.emit(logLine{level, err.text})

@@ -34,6 +34,9 @@ func (tt *ticketTable) notUsable(t *heldTicket, nowNs int64) error {
 }
 
 func (tt *ticketTable) sendAutoExtend(t *heldTicket, nowNs int64) {
+	if t.state == held {
+		t.lateNs += t.overdueNs(nowNs)
+	}
 	t.extendNs = never
 	switch {
 	case t.state == confirming:

@@ -73,7 +73,7 @@ func (c *core) readReply(reply *wire.Reply, nowNs int64) (mustReconnect bool, er
 		if err := wire.CheckDropReason(reply.Code); err != nil {
 			return false, err
 		}
-		c.tickets.dropped(reply.Token, dropReasons[reply.Code])
+		c.tickets.dropped(reply.Token, dropReasons[reply.Code], nowNs)
 		return false, nil
 	case wire.ReplyPing:
 		r, err := c.requests.takePending(reply.ID, ofPing)

@@ -43,6 +43,10 @@ type heldTicket struct {
 	expiresNs  int64
 	state      ticketState
 	lostReason LostReason
+	// expiryCause says why the lease ran out. It is empty if the ticket was lost in another way.
+	expiryCause string
+	// lateNs is how late the renewals since the last confirmed one were sent, in all.
+	lateNs int64
 	// extendNs is the time of the next automatic renewal.
 	extendNs int64
 	// extending is the in-flight extend request, if any. Later extend requests wait in the deferred
@@ -51,6 +55,11 @@ type heldTicket struct {
 	deferred  []*request
 	// refusalLogged is true once a forbidden renewal has been logged, so that retries stay quiet.
 	refusalLogged bool
+	// wasOffline is true if a round of connection attempts has failed since the last confirmed
+	// renewal.
+	wasOffline bool
+	// stoppedByCollection is true if renewal was on until the Ticket was garbage-collected.
+	stoppedByCollection bool
 	// isGoneOnServer is true if no more requests will be sent for this ticket, either because the
 	// client has shut down or because the server reported that the ticket no longer exists.
 	isGoneOnServer bool
@@ -67,14 +76,31 @@ func marginNs(sumNs int64) int64 {
 	return (sumNs*wire.ClientExpiryMarginPerMille + 999) / 1000
 }
 
-func lostError(t *heldTicket) *Error {
+func lostError(t *heldTicket) *Error { return lostErrorWithCause(t, t.expiryCause) }
+
+func lostErrorWithCause(t *heldTicket, expiryCause string) *Error {
 	reason := t.lostReason
 	if reason == "" {
 		reason = LostExpired
 	}
 	err := newError(KindLost, "the ticket for %s with token %d is lost (%s)", quoted(t.shownKeys), t.token, reason)
+	if expiryCause != "" {
+		err.text += ": " + expiryCause
+	}
 	err.Reason = reason
 	return err
+}
+
+// errorAt returns the ticket's loss, or nil. It changes nothing, and also reports an expiry that the
+// core has yet to notice.
+func (t *heldTicket) errorAt(nowNs int64) error {
+	switch {
+	case t.state == lost:
+		return lostError(t)
+	case t.state == held && nowNs >= t.expiresNs:
+		return lostErrorWithCause(t, t.explainExpiry(nowNs))
+	}
+	return nil
 }
 
 // ticketTable manages a client's tickets.
@@ -174,7 +200,7 @@ func (tt *ticketTable) inOrder() []*heldTicket {
 func (tt *ticketTable) deliver(t *heldTicket, nowNs int64) {
 	r := t.acquire
 	if nowNs >= t.expiresNs {
-		t.lostReason = LostExpired
+		t.lostReason, t.expiryCause = LostExpired, causeLateGrant
 		tt.remove(t, lost, nil)
 		tt.core.requests.fail(r, lostError(t))
 		return
@@ -217,6 +243,7 @@ func (tt *ticketTable) onDeadline(t *heldTicket, nowNs int64) {
 func (tt *ticketTable) markLostIfExpired(t *heldTicket, nowNs int64) bool {
 	if t.state == held && nowNs >= t.expiresNs {
 		tt.expired.add(t)
+		t.expiryCause = t.explainExpiry(nowNs)
 		tt.markLost(t, LostExpired)
 	}
 	return t.state == lost
@@ -226,6 +253,7 @@ func (tt *ticketTable) updateExpiry(t *heldTicket, queuedNs int64, leaseMs uint3
 	leftNs := int64(leaseMs) * nsPerMs
 	t.expiresNs = max(t.expiresNs, queuedNs+leftNs-marginNs(leftNs))
 	t.extendNs = never
+	t.lateNs, t.wasOffline = 0, false
 	if t.autoExtend {
 		t.extendNs = queuedNs + int64(t.leaseMs)*nsPerMs/wire.ClientExtendDivisor
 	}
@@ -248,6 +276,7 @@ func (tt *ticketTable) onUnreachable(t *heldTicket, nowNs int64) {
 	if tt.markLostIfExpired(t, nowNs) || t.state != held {
 		return
 	}
+	t.stoppedByCollection = t.autoExtend
 	t.autoExtend, t.extendNs = false, never
 	tt.scheduleDeadline(t)
 	tt.core.warn("the ticket for %s with token %d was dropped without a release: it is no longer renewed and"+
@@ -258,9 +287,12 @@ func (tt *ticketTable) onUnreachable(t *heldTicket, nowNs int64) {
 
 // dropped handles a notification that the server dropped a ticket before this client released it.
 // Unknown tokens are ignored.
-func (tt *ticketTable) dropped(token uint64, reason LostReason) {
+func (tt *ticketTable) dropped(token uint64, reason LostReason, nowNs int64) {
 	if t := tt.held[token]; t != nil {
 		t.isGoneOnServer = true
+		if reason == LostLeaseOver && t.state == held {
+			t.expiryCause = t.explainExpiry(nowNs)
+		}
 		tt.markLost(t, reason)
 	} else if t := tt.expired.take(token); t != nil {
 		t.isGoneOnServer = true

@@ -310,7 +310,7 @@ func TestCloseLosesTickets(t *testing.T) {
 func TestListenersAreNotifiedOnceOfALossOrRelease(t *testing.T) {
 	r := readyRig(t)
 	for name, end := range map[string]func(*heldTicket){
-		"loss":    func(held *heldTicket) { r.core.tickets.dropped(held.token, LostOperator) },
+		"loss":    func(held *heldTicket) { r.core.tickets.dropped(held.token, LostOperator, r.now) },
 		"release": func(held *heldTicket) { r.release(held) },
 	} {
 		var heard []error

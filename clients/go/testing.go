@@ -19,9 +19,9 @@ const fakeLeaseMs = 86_400_000
 func FakeClient() (client *Client, lose func(key string)) {
 	d, server := newFakeDriver()
 	return &Client{d}, func(key string) {
-		d.do(func(c *core, _ int64) {
+		d.do(func(c *core, nowNs int64) {
 			for _, h := range slices.Clone(server.holders[key]) {
-				c.tickets.dropped(h.Token, LostOperator)
+				c.tickets.dropped(h.Token, LostOperator, nowNs)
 				server.free(h.Token)
 			}
 		})
@@ -41,7 +41,7 @@ func FakeTicket(token uint64, keys ...string) (ticket *Ticket, lose func()) {
 		c.tickets.held[token] = t
 	})
 	return &Ticket{driver: d, held: t}, func() {
-		d.do(func(c *core, _ int64) { c.tickets.dropped(token, LostOperator) })
+		d.do(func(c *core, nowNs int64) { c.tickets.dropped(token, LostOperator, nowNs) })
 	}
 }
 

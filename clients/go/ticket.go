@@ -89,10 +89,7 @@ func (t *Ticket) Remaining() time.Duration {
 func (t *Ticket) Err() error {
 	t.driver.mu.Lock()
 	defer t.driver.mu.Unlock()
-	if state := t.held.state; state == lost || state == held && clockNs() >= t.held.expiresNs {
-		return lostError(t.held)
-	}
-	return nil
+	return t.held.errorAt(clockNs())
 }
 
 // Done returns a channel that is closed when the ticket is lost. Call Err to find out why. Closing
