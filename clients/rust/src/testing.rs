@@ -116,13 +116,15 @@ impl FakeClient {
     /// Revokes every ticket that holds `key`, as if an operator had released it. Does nothing if
     /// the key is free.
     pub fn lose(&self, key: impl AsRef<[u8]>) {
-        self.client.guard().driver.enter(|inner, _| {
+        self.client.guard().driver.enter(|inner, now_ns| {
             let Some(server) = &mut inner.fake_server else {
                 return;
             };
             for FakeHolder { token, .. } in server.holders_of(key.as_ref()).to_vec() {
                 server.free(token);
-                inner.core.ticket_dropped(token, LostReason::Operator);
+                inner
+                    .core
+                    .ticket_dropped(token, LostReason::Operator, now_ns);
             }
         });
     }

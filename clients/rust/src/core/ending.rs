@@ -460,7 +460,7 @@ impl Core {
     fn mark_all_lost(&mut self, reason: LostReason, released_later: bool) {
         for key in self.held.values().copied().collect::<Vec<_>>() {
             self.tickets[key].is_gone_on_server = !released_later;
-            self.mark_lost(key, reason);
+            self.mark_lost(key, reason, None);
         }
     }
 }

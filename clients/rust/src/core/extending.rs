@@ -146,7 +146,7 @@ impl Core {
         }
         if matches!(self.tickets[ticket].state, State::Held | State::Confirming) {
             self.tickets[ticket].is_gone_on_server = true;
-            self.mark_lost(ticket, LostReason::NotHeld);
+            self.mark_lost(ticket, LostReason::NotHeld, None);
         }
         let error = if self.tickets[ticket].state == State::Lost {
             self.lost_error(ticket)

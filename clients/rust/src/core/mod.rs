@@ -62,6 +62,7 @@ mod close_timer;
 pub(crate) mod deadlines;
 pub(crate) mod effects;
 mod ending;
+mod expiry_cause;
 mod extending;
 mod handshake;
 pub(crate) mod labels;

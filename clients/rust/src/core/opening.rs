@@ -97,6 +97,9 @@ impl Core {
             return false;
         }
         let level = if self.round_failure.is_none() {
+            for &key in self.held.values() {
+                self.tickets[key].was_offline = true;
+            }
             Level::WARN
         } else {
             Level::DEBUG

@@ -88,7 +88,7 @@ impl Core {
             return;
         }
         let Some(ticket) = request.ticket else { return };
-        let not_held = self.loss(ticket, LostReason::NotHeld);
+        let not_held = self.loss(ticket, LostReason::NotHeld, None);
         let error = self.tickets[ticket].loss.get_or_insert(not_held).clone();
         self.complete_release(key, Some(error), now_ns);
     }

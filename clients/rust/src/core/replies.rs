@@ -59,7 +59,7 @@ impl Core {
                     DROP_OPERATOR => LostReason::Operator,
                     _ => LostReason::OtherClient,
                 };
-                self.ticket_dropped(reply.token, reason);
+                self.ticket_dropped(reply.token, reason, now_ns);
             }
             REPLY_PING => {
                 let key = self.take_pending(reply.id, &[OP_PING])?;

@@ -4,6 +4,7 @@ use super::arguments::quoted;
 use super::deadlines::{Alarm, Owner, NEVER};
 use super::effects::{Call, Effect, Grant, LossCell, Value};
 use super::ending::duration;
+use super::expiry_cause::ExpiryCause;
 use super::requests::{Purpose, RequestKey, NS_PER_MS, NS_PER_S};
 use super::slab::Key;
 use super::Core;
@@ -74,6 +75,10 @@ pub(crate) struct Held {
     pub(super) loss: Option<Error>,
     /// When the next automatic renewal is due.
     pub(super) extend_ns: i64,
+    /// How late the renewals since the last confirmed one were sent, in all.
+    pub(super) late_ns: i64,
+    /// Whether a round of connection attempts has failed since the last confirmed renewal.
+    pub(super) was_offline: bool,
     /// The extend request in flight, if any. Requests in `deferred` wait for it to finish.
     pub(super) extending: Option<RequestKey>,
     pub(super) deferred: VecDeque<RequestKey>,
@@ -99,14 +104,20 @@ impl Core {
         self.tickets[key]
             .loss
             .clone()
-            .unwrap_or_else(|| self.loss(key, LostReason::Expired))
+            .unwrap_or_else(|| self.loss(key, LostReason::Expired, None))
     }
 
-    pub(super) fn loss(&self, key: TicketKey, reason: LostReason) -> Error {
+    pub(super) fn loss(
+        &self,
+        key: TicketKey,
+        reason: LostReason,
+        cause: Option<ExpiryCause>,
+    ) -> Error {
         let ticket = &self.tickets[key];
         let keys = quoted(&ticket.shown_keys);
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
         let text = format!(
-            "the ticket for {keys} with token {} is lost ({reason})",
+            "the ticket for {keys} with token {} is lost ({reason}){cause}",
             ticket.token
         );
         let error = Error::lost(reason, text);
@@ -180,6 +191,8 @@ impl Core {
             state: State::Confirming,
             loss: None,
             extend_ns: NEVER,
+            late_ns: 0,
+            was_offline: false,
             extending: None,
             deferred: VecDeque::new(),
             refusal_logged: false,
@@ -229,7 +242,7 @@ impl Core {
             return;
         };
         if now_ns >= ticket.expires_ns {
-            let error = self.loss(key, LostReason::Expired);
+            let error = self.loss(key, LostReason::Expired, Some(ExpiryCause::LateGrant));
             self.tickets[key].loss = Some(error.clone());
             self.remove_ticket(key, State::Lost);
             self.fail(request, error);
@@ -286,8 +299,9 @@ impl Core {
     pub(crate) fn mark_lost_if_expired(&mut self, key: TicketKey, now_ns: i64) -> bool {
         let ticket = &self.tickets[key];
         if ticket.state == State::Held && now_ns >= ticket.expires_ns {
+            let cause = ticket.expiry_cause(now_ns);
             self.remember_expired(key);
-            self.mark_lost(key, LostReason::Expired);
+            self.mark_lost(key, LostReason::Expired, Some(cause));
         }
         self.tickets[key].state == State::Lost
     }
@@ -299,6 +313,7 @@ impl Core {
             .expires_ns
             .max(queued_ns + left_ns - margin_ns(left_ns));
         ticket.extend_ns = NEVER;
+        (ticket.late_ns, ticket.was_offline) = (0, false);
         if ticket.auto_extend {
             let third_ns =
                 i64::from(ticket.lease_ms) * NS_PER_MS / i64::from(CLIENT_EXTEND_DIVISOR);
@@ -327,7 +342,10 @@ impl Core {
         let ticket = &self.tickets[key];
         match ticket.state {
             State::Lost => Some(self.lost_error(key)),
-            State::Held if now_ns >= ticket.expires_ns => Some(self.lost_error(key)),
+            State::Held if now_ns >= ticket.expires_ns => {
+                let cause = ticket.expiry_cause(now_ns);
+                Some(self.loss(key, LostReason::Expired, Some(cause)))
+            }
             _ => None,
         }
     }
@@ -345,6 +363,9 @@ impl Core {
 
     fn send_auto_extend(&mut self, key: TicketKey, now_ns: i64) {
         let ticket = &mut self.tickets[key];
+        if ticket.state == State::Held {
+            ticket.late_ns += ticket.overdue_ns(now_ns);
+        }
         ticket.extend_ns = NEVER;
         let (lease_ms, purpose) = match ticket.state {
             State::Confirming => (ticket.lease_ms, Purpose::Confirming),
@@ -369,10 +390,13 @@ impl Core {
 
     /// Handles a notification from the server that a ticket has expired or was released by someone
     /// else. Notifications for unknown tokens are ignored.
-    pub(crate) fn ticket_dropped(&mut self, token: u64, reason: LostReason) {
+    pub(crate) fn ticket_dropped(&mut self, token: u64, reason: LostReason, now_ns: i64) {
         if let Some(&key) = self.held.get(&token) {
-            self.tickets[key].is_gone_on_server = true;
-            self.mark_lost(key, reason);
+            let ticket = &mut self.tickets[key];
+            ticket.is_gone_on_server = true;
+            let has_expired = reason == LostReason::LeaseOver && ticket.state == State::Held;
+            let cause = has_expired.then(|| ticket.expiry_cause(now_ns));
+            self.mark_lost(key, reason, cause);
         } else if let Some(key) = self.expired.take(token) {
             self.tickets[key].is_gone_on_server = true;
             self.unref_ticket(key);
@@ -380,8 +404,13 @@ impl Core {
     }
 
     /// Marks the ticket as lost, fails its pending calls and notifies its observers.
-    pub(super) fn mark_lost(&mut self, key: TicketKey, reason: LostReason) {
-        let error = self.loss(key, reason);
+    pub(super) fn mark_lost(
+        &mut self,
+        key: TicketKey,
+        reason: LostReason,
+        cause: Option<ExpiryCause>,
+    ) {
+        let error = self.loss(key, reason, cause);
         self.tickets[key].loss = Some(error.clone());
         if let Some(acquire) = self.tickets[key].acquire.take() {
             self.remove_ticket(key, State::Lost);

@@ -313,7 +313,8 @@ fn errors_carry_their_cause() {
     assert_eq!(root(&lost), Some(refused));
     assert_eq!(
         format!("{lost:?}"),
-        "the ticket for \"k\" with token 9 is lost (expired)"
+        "the ticket for \"k\" with token 9 is lost (expired): \
+         its lease ended, and automatic renewal (auto_extend) is off"
     );
 }
 

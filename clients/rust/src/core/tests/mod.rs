@@ -1,6 +1,7 @@
 //! Tests the core with a scripted transport and a manually advanced clock.
 
 mod connecting;
+mod expiry_cause;
 mod hostile;
 mod identity;
 mod leaving;
