@@ -21,7 +21,8 @@ export function checkStillFile(where: string, path: string): void {
 export function unreadable(where: string, path: string, cause: unknown): InvalidArgumentError {
   const { code, message } = cause as NodeJS.ErrnoException;
   const found = code === "ENOENT" && /(?:^|[/\\])(~|\$HOME|\$\{HOME\})([/\\].*|$)/.exec(path);
-  const home = process.env.HOME || "/home/USER";
+  // Deno throws on reading a variable that the program has no permission for.
+  const home = (found && process.env.HOME) || "/home/USER";
   const hint = found
     ? `; nothing expanded ${found[1]}, so write the full path, such as ${home}${found[2]}`
     : "";

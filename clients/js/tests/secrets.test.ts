@@ -59,3 +59,17 @@ test("REQ-URL-SECRETAGAIN: a relative path survives a change of directory", asyn
   writeFileSync(path, `${SECRET}\n`);
   await client.ping();
 });
+
+test("a missing secret file is named, even if Deno forbids reading HOME", (t) => {
+  const { env } = process;
+  t.after(() => {
+    process.env = env;
+  });
+  process.env = {
+    TICKETING_SECRET_FILE: "no-such-secret",
+    get HOME(): string {
+      throw new Error('Requires env access to "HOME"');
+    },
+  };
+  assert.throws(() => createClient(), { message: /'no-such-secret' can't be read: ENOENT/ });
+});
