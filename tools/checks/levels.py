@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from ticketing_conformance.cluster import network
 
 from tools.builds import released_ticketingd
 from tools.builds.environments import ROOT
@@ -163,8 +166,9 @@ def full() -> Iterator[Part]:
 
 
 def before_release() -> Iterator[Part]:
-    """What only a release needs: `bugs`, older releases, arm64, and installing as a user does."""
+    """What only a release needs: `bugs`, a soak, older releases, arm64, and a user's installs."""
     yield from bugs()
+    yield _soak()
     yield search("search/large", "--large")
     yield from _beside_releases("/older", COMMITS[:-1])
     older = pytest("programs/older", f"{PROGRAMS} -m older_releases")
@@ -248,6 +252,12 @@ def packages() -> Iterator[Part]:
 
 def _cases(names: Sequence[str], workers: int) -> str:
     return f"-n{workers} --dist=worksteal {each('--case', names)}"
+
+
+def _soak() -> Part:
+    line = "python -m bench.soak.faults --nodes=native --shortest --minutes=15"
+    part = alone(with_ticketingd(run("soak/faults", line)))
+    return replace(part, missing=part.missing or network.missing())
 
 
 def _sources() -> Iterator[Part]:

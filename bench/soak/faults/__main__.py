@@ -19,7 +19,7 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -77,8 +77,8 @@ class Soak:
     ) -> None:
         self._record, self._nodes, self._clients, self._draw = record, nodes, clients, draw
 
-    async def run(self, seconds: float) -> None:
-        """Begin rounds until the time is over, or until one shows a violation."""
+    async def run(self, seconds: float, is_enough: Callable[[], bool]) -> None:
+        """Begin rounds until they are enough, the time is over, or one shows a violation."""
         nodes, record = self._nodes, self._record
         async with self._clients.working(nodes.cluster.url, SECRET, PATIENCE_S):
             ends = time.monotonic() + seconds
@@ -86,7 +86,10 @@ class Soak:
                 async with asyncio.timeout(PATIENCE_S):
                     await self._round(fault, target)
                 # The next fault could delete the directory that shows the cause.
-                if len(set(record.checksums[-1][1])) > 1 or time.monotonic() > ends:
+                if len(set(record.checksums[-1][1])) > 1 or is_enough():
+                    break
+                if time.monotonic() > ends:
+                    _say(f"the {seconds / 60:g} minutes are over")
                     break
         async with asyncio.timeout(PATIENCE_S):
             await nodes.compare()
@@ -149,6 +152,12 @@ def _read_arguments() -> argparse.Namespace:
     parser.add_argument("--nodes", choices=PROGRAMS, default="native", help="the programs (native)")
     parser.add_argument("--slots", type=int, choices=(3, 5), default=3, help="how many nodes (3)")
     parser.add_argument("--minutes", type=float, default=30, help="how long (30)")
+    parser.add_argument(
+        "--shortest",
+        action="store_true",
+        help="end as soon as every fault has hit the leader, and all else that a run needs has"
+        " happened; --minutes is then the limit",
+    )
     parser.add_argument("--rate", type=float, default=50, help="most grants per second (50)")
     parser.add_argument("--seed", type=int, help="selects the order of the faults (random)")
     chosen = parser.parse_args()
@@ -181,13 +190,17 @@ def main() -> int:
     folder = RESULTS / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-faults-{chosen.nodes}-{seed}"
     _say(f"{chosen.slots} {chosen.nodes} nodes, seed {seed}")
     record, draw = checks.Record(), random.Random(seed)
+
+    def is_enough() -> bool:
+        return chosen.shortest and not checks.missing(record, expected(programs))
+
     before = os.times()
     folder.mkdir(parents=True)
     nodes = Nodes(record, commands, chosen.slots, draw, folder)
     with closing(nodes.cluster), nodes.slow_links:
         soak = Soak(record, nodes, Clients(record, chosen.rate, random.Random(seed + 1)), draw)
         try:
-            asyncio.run(soak.run(chosen.minutes * 60))
+            asyncio.run(soak.run(chosen.minutes * 60, is_enough))
         except (Exception, KeyboardInterrupt):
             # The traceback of a timeout shows what the round was waiting for.
             states = json.dumps(nodes.pages(nodes.cluster.slots))

@@ -63,10 +63,15 @@ MOST_OF_SEMAPHORE = "shared: most holders of a semaphore"
 MOST_READERS = "shared: most readers of a key"
 
 
-def problems(record: Record, expected: Iterable[str]) -> list[str]:
-    """Describe every violation, and every event of `expected` that never happened."""
+def missing(record: Record, expected: Iterable[str]) -> list[str]:
+    """Return the events that haven't happened, among `expected` and those that every run needs."""
     counts = record.counts()
     required = (*expected, PLACES, COMPARISONS, MOST_OF_SEMAPHORE, MOST_READERS)
+    return [name for name in required if not counts[name]]
+
+
+def problems(record: Record, expected: Iterable[str]) -> list[str]:
+    """Describe every violation, and every event of `expected` that never happened."""
     return [
         *record.errors,
         *history.faults(History(list(record.grants))),
@@ -78,7 +83,7 @@ def problems(record: Record, expected: Iterable[str]) -> list[str]:
             for index, checksums in record.checksums
             if len(set(checksums)) > 1
         ),
-        *(f"never happened: {name}" for name in required if not counts[name]),
+        *(f"never happened: {name}" for name in missing(record, expected)),
     ]
 
 
