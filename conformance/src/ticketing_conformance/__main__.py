@@ -428,6 +428,8 @@ def main(arguments: list[str]) -> int:
         return error.exit_code
     write_report(report, options.report)
     colour = is_terminal(sys.stdout) and not os.environ.get("NO_COLOR")
+    if any(result.outcome == "failed" for result in report.results):
+        print()  # pytest ends its list of failures without an empty line.
     print(console(report, options.report, colour=colour), flush=True)
     return 0 if report.green else 1
 

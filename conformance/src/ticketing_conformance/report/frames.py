@@ -44,13 +44,14 @@ def stream_table(stream: StreamText) -> str:
     direction = "client" if stream.direction == "up" else "server"
     got = annotate(direction, bytes.fromhex(stream.hex))
     if stream.expected_hex is None:
-        return table(["offset", "bytes", "read as"], [[cell(c) for c in row] for row in got])
+        cells = [[cell(html) for html in row] for row in got]
+        return table(["offset", "bytes", "read as"], cells, "stream")
     expected = annotate(direction, bytes.fromhex(stream.expected_hex))
     rows = []
     for ours, theirs in zip_longest(got, expected, fillvalue=["", "", "nothing"]):
         kind = "" if ours[1] == theirs[1] else "differs"
         rows.append([cell(html, kind) for html in [*ours, theirs[1], theirs[2]]])
-    return table(["offset", "bytes", "read as", "expected bytes", "expected"], rows)
+    return table(["offset", "bytes", "read as", "expected bytes", "expected"], rows, "stream")
 
 
 def annotate(direction: str, data: bytes) -> list[list[str]]:
@@ -78,7 +79,7 @@ def _reading(direction: str, number: int, piece: bytes) -> str:
     lines = [f"<b>{escape(name)}</b>"]
     for field in fields:
         is_long = isinstance(field.value, bytes) and len(field.raw) > _FIELD_BYTES_MAX
-        shown = f"{len(field.raw)} bytes" if is_long else str(field.value)
+        shown = f"{len(field.raw)} bytes" if is_long else _value(field.value)
         raw = field.raw.hex()[:64]
         lines.append(f"{field.offset}: <code>{raw}</code> {field.name} {escape(shown)}")
     return "<br>".join(lines)
@@ -126,9 +127,11 @@ def _box(field: _Field, *, differs: bool) -> str:
 
 
 def _value(value: object) -> str:
-    """Return a number or a short text as a person would write it, and "" for other values."""
+    """Return a number or a short text as a person would write it, and "" for other bytes."""
     if isinstance(value, int):
         return str(value)
+    if isinstance(value, list):
+        return f"({len(value)})"
     if isinstance(value, bytes) and len(value) <= _FIELD_BYTES_MAX and value.isascii():
         return f'"{value.decode()}"' if value.decode().isprintable() else ""
     return ""

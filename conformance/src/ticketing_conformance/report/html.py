@@ -139,6 +139,10 @@ def _example(report: Report, scenario: Scenario) -> Iterator[str]:
         title = f"{report.scope.title(client)} sent these instead ({result.column})"
         yield element("h3", escape(title), "failed")
         yield field_diagram(sent, golden)
+    if scenario.different:
+        yield _paragraph(
+            "A wrong frame ends the scenario, so later frames can differ too.", "quiet"
+        )
 
 
 def _details(report: Report) -> Iterator[str]:

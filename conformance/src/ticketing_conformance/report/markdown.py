@@ -71,7 +71,7 @@ def _results(report: Report) -> Iterator[str]:
 def _problems(report: Report) -> list[str]:
     lines = [f"- failed: {_text(fault)}" for fault in report.other_faults]
     lines += [f"- not tested: {_text(reason)}" for reason in report.missing.values()]
-    for result in report.results:
+    for result in sorted(report.results, key=lambda it: (it.column, it.id)):
         if result.outcome == "failed":
             reason = _text(result.reason.strip().rpartition("\n")[2])
             lines.append(f"- failed: {_code(result.id)} with {_text(result.column)}: {reason}")

@@ -30,8 +30,15 @@ td a { color: inherit }
 .results td, .results th + th, .bytes td + td, .bytes th + th { text-align: right }
 .results td[colspan] { text-align: left }
 .bytes td { padding-block: .1rem }
+.bytes :is(td, th) { padding-inline: .4rem }
+.bytes td:first-child { overflow-wrap: anywhere; min-width: 12rem }
 .bytes :is(td, th):nth-child(n+4) { text-align: center }
-.requirements td { overflow-wrap: anywhere; width: 25% }
+.stream { table-layout: fixed }
+.stream td { overflow-wrap: anywhere }
+.stream th:first-child { width: 3rem }
+.stream th:nth-child(even) { width: 12rem }
+.requirements td { overflow-wrap: anywhere }
+.requirements td:nth-child(3) { width: 35% }
 .requirements td:nth-child(-n+2) { overflow-wrap: normal; white-space: nowrap; width: 0 }
 .passed { color: var(--passed) }
 .failed { color: var(--failed); font-weight: 600 }

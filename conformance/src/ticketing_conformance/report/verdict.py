@@ -125,7 +125,8 @@ def _failures(report: Report) -> Iterator[Line]:
 def _unfinished(report: Report) -> Iterator[Line]:
     finished, chosen = len(report.results), report.scope.chosen
     if finished < chosen:
-        yield Line(f"Only {finished:,} of {counted(chosen, 'check')} finished.", "missing")
+        some = f"Only {finished:,}" if finished else "None"
+        yield Line(f"{some} of {counted(chosen, 'check')} finished.", "missing")
     elif report.scope.is_interrupted:
         yield Line("The run was interrupted.", "missing")
 
