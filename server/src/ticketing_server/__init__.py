@@ -1,3 +1,3 @@
 """The Ticketing lock server."""
 
-__version__ = "0.12.0"
+__version__ = "1.0.0"

@@ -14,7 +14,7 @@
     <dependency>
       <groupId>io.github.ticketing-project</groupId>
       <artifactId>ticketing-client</artifactId>
-      <version>0.12.0</version>
+      <version>1.0.0</version>
     </dependency>
   </dependencies>
 
