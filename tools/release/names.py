@@ -20,6 +20,9 @@ import ticketing_server
 from ticketing_server.settings.table import SETTINGS
 from ticketing_server.testing import ServerThread, make_certificates
 
+from tools.release.json_fields import fields_of, json_fields
+from tools.release.log_events import log_events
+
 ROUTES = (
     "/",
     "/metrics",
@@ -38,7 +41,13 @@ ROUTES = (
 
 def collect() -> dict[str, list[str]]:
     """Return the sorted names of each kind."""
-    found = {"flags": set(_flags()), "variables": set(_variables()), **_served()}
+    found = {
+        "flags": set(_flags()),
+        "variables": set(_variables()),
+        **_served(),
+        "log events": set(log_events()),
+        "json fields": json_fields(),
+    }
     return {kind: sorted(names) for kind, names in found.items()}
 
 
@@ -76,7 +85,7 @@ def _served() -> dict[str, set[str]]:
             return {
                 "metrics": set(metrics),
                 "routes": {route for route in ROUTES if _exists(server, route)},
-                "status fields": set(_fields(json.loads(server.get("/status")))),
+                "status fields": set(fields_of(json.loads(server.get("/status")))),
             }
 
 
@@ -87,10 +96,3 @@ def _exists(server: ServerThread, route: str) -> bool:
         with error:
             return error.code != 404
     return True
-
-
-def _fields(page: dict[str, object]) -> Iterator[str]:
-    for name, value in page.items():
-        yield name
-        if isinstance(value, dict):
-            yield from (f"{name}.{inner}" for inner in _fields(value))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import socket
 from contextlib import ExitStack, suppress
@@ -255,13 +256,18 @@ def test_everything_is_still_there_after_the_rise_and_a_restart(
         expect(commit, name, url(), leader)
 
 
+@functools.cache
+def todays_names() -> dict[str, list[str]]:
+    return released_names.collect()
+
+
 @only_python("It imports the Python server's names.")
 @pytest.mark.parametrize("commit", RECORDED)
-def test_flags_variables_routes_and_metrics_still_exist(commit: str) -> None:
-    found = released_names.collect()
+def test_the_released_names_still_exist(commit: str) -> None:
+    found = todays_names()
     released = EXPECTED[commit]["names"]
     missing = {kind: set(names) - set(found[kind]) for kind, names in released.items()}
-    assert missing == {kind: set() for kind in found}
+    assert missing == {kind: set() for kind in released}
 
 
 def test_max_handshakes_limits_connections_that_send_no_hello(program: list[str]) -> None:
