@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import decimal
 import json
 import re
 import textwrap
@@ -90,40 +91,44 @@ def filled(page: str, blocks: Mapping[str, Sequence[str]]) -> str:
     return page
 
 
+def _rough(value: float, rounding: str = decimal.ROUND_HALF_UP) -> str:
+    """Return a value with two significant digits, because the rounds don't agree on a third."""
+    return f"{decimal.Context(prec=2, rounding=rounding).create_decimal(str(value)):,f}"
+
+
 def headline(results: Sequence[Result]) -> list[str]:
     """Return the README's chart and claims. Their wording holds whichever side is ahead."""
     rows = {result.figure.name: result for result in results}
 
-    def medians(row: Result, value: table.Value | None = None) -> list[str]:
-        return [table.number(row.side(side, value).median) for side in (OURS, row.peer)]
-
     def times(row: Result) -> str:
         if row.ratio.ties_with(1):
             return "about as fast"
-        # Dividing the rounded figures gives the ratio that a reader gets.
-        ours, theirs = (float(figure.replace(",", "")) for figure in medians(row))
-        return f"{ours / theirs:.1f} times as fast"
+        return f"{_rough(row.side(OURS).median / row.side(row.peer).median)} times as fast"
+
+    def leads(many: Result, lone: Result) -> str:
+        return f"{times(many)} with 64 callers, and {times(lone)} with one"
 
     def charted_beside_etcd(load: str) -> Result:
         row = rows[table.EVERYDAY]
         return Result(replace(row.figure, peer="etcd", value=itemgetter(load)), row.rounds)
 
     def longest_wait(system: str) -> str:
-        return table.number(rows[table.EVERYDAY].side(system, itemgetter(LONGEST_WAIT)).median)
+        return _rough(rows[table.EVERYDAY].side(system, itemgetter(LONGEST_WAIT)).median)
 
-    rate, _ = medians(rows["steady-0"])
-    mb = table.number(rows["steady-0"].side(OURS, itemgetter("mb")).most)
+    rate = _rough(rows["steady-0"].side(OURS).median)
+    mb = _rough(rows["steady-0"].side(OURS, itemgetter("mb")).most, decimal.ROUND_CEILING)
     many, lone = charted_beside_etcd("64 callers"), charted_beside_etcd("1 caller")
-    pairs, _ = medians(many)
+    on_slower_disk = leads(rows["ticketingd-cluster-slow-64"], rows["ticketingd-cluster-slow-1"])
     claims = (
         "Ordinary callers wait for each reply. If 64 of them each lock their own key, three nodes"
-        f" serve {pairs} pairs of lock and unlock a second. A pair is two requests.",
-        "Compared with etcd, three nodes are"
-        f" {times(many)} with 64 callers, and {times(lone)} with one.",
-        "If eight callers compete for one key on three nodes, the longest wait is"
+        f" serve about {_rough(many.side(OURS).median)} pairs of lock and unlock a second."
+        " A pair is two requests.",
+        f"Compared with etcd, three nodes are {leads(many, lone)}. If each sync takes 2 ms longer,"
+        f" as on a cloud disk, they are {on_slower_disk}.",
+        "If eight callers compete for one key on three nodes, the longest wait is about"
         f" {longest_wait(OURS)} ms, and with etcd {longest_wait('etcd')} ms.",
-        "Pipelining is a different load. With 3,200 requests in flight, no TLS and an otherwise"
-        f" empty table, three nodes serve {rate} requests a second, and each uses at most"
+        "Pipelining is a different load. With 3,200 requests in flight and an otherwise empty"
+        f" table, three nodes serve about {rate} requests a second, and each uses at most"
         f" {mb} MB of memory.",
     )
     items = (

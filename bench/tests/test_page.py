@@ -91,11 +91,24 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "the longest wait is 2.00 ms, and with etcd 8.00 ms." in claims
+    assert "the longest wait is about 2.0 ms, and with etcd 8.0 ms." in claims
     assert "three nodes are 4.0 times as fast with 64 callers" in claims
-    assert claims.index("serve 4,000 pairs of lock and unlock") < claims.index("Pipelining")
-    assert "serve 4,000 requests a second, and each uses at most 0.250 MB" in claims
+    assert claims.index("serve about 4,000 pairs of lock and unlock") < claims.index("Pipelining")
+    assert "serve about 4,000 requests a second, and each uses at most 0.25 MB" in claims
     assert chart.count(">4,000<") == 3
+
+
+def test_the_claims_are_rounded_but_never_understate_the_memory(root: Path) -> None:
+    page.publish([save(root / "odd.json", 8.26)], root)
+    claims = " ".join(texts(root)[1].split())
+    assert "serve about 8,300 requests a second, and each uses at most 0.13 MB" in claims
+
+
+def test_the_claims_give_the_lead_on_the_slower_disk(root: Path) -> None:
+    slower = save(root / "slow.json", 1.5, "ticketingd-cluster-slow-1")
+    page.publish([root / "four.json", slower], root)
+    claims = " ".join(texts(root)[1].split())
+    assert "disk, they are 4.0 times as fast with 64 callers, and 1.5 times as fast with" in claims
 
 
 def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
