@@ -25,6 +25,7 @@ from runbooks import (
 )
 
 pytestmark = pytest.mark.slow
+NO_BACKUP = "disasters.md#if-you-have-no-backup"
 UNDO = "disasters.md#undo-a-stop"
 SET_BACK = "disasters.md#if-a-single-server-was-set-back"
 
@@ -61,6 +62,28 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
     assert re.search(r"nothing for (1d|24h)", printed)
     zero = "ticketingd admin restore --snapshot backup.snap --data-dir zero --restart-grace 0s"
     assert "as soon as" in a.run(zero)
+
+
+@on(EMERGENCY)
+@follows(NO_BACKUP)
+def test_tokens_rise_without_a_backup(site: Site, reader: Reader) -> None:
+    a, b, c = hosts = site.cluster()
+    highest = site.take("forgotten") + HOUR_OF_TOKENS
+    for host in hosts:
+        host.crash()
+        host.set(restart_grace="30s")
+    a.run("find /var/lib/ticketing -type f -delete")
+
+    set_aside, start_empty, snapshot = reader.blocks(NO_BACKUP)
+    reader.run(set_aside, *hosts)
+    reader.run(start_empty, *hosts)
+    reader.run(snapshot, a)
+    stop, restore, start = reader.blocks(RESTORE)
+    choose(reader, a, highest, grace="0s")
+    reader.run(stop, *hosts)
+    assert "restored: 0 tickets" in reader.run(restore, a)
+    reader.run(start, b, c)
+    assert site.take("forgotten") > highest
 
 
 @on(EMERGENCY, Setup(REFERENCE, has_mount=True))
