@@ -74,13 +74,13 @@ def test_tokens_rise_without_a_backup(site: Site, reader: Reader) -> None:
         host.set(restart_grace="30s")
     a.run("find /var/lib/ticketing -type f -delete")
 
-    set_aside, start_empty, snapshot = reader.blocks(NO_BACKUP)
+    set_aside, start_empty, snapshot, stop = reader.blocks(NO_BACKUP)
     reader.run(set_aside, *hosts)
     reader.run(start_empty, *hosts)
     reader.run(snapshot, a)
-    stop, restore, start = reader.blocks(RESTORE)
-    choose(reader, a, highest, grace="0s")
     reader.run(stop, *hosts)
+    _, restore, start = reader.blocks(RESTORE)
+    choose(reader, a, highest, grace="0s")
     assert "restored: 0 tickets" in reader.run(restore, a)
     reader.run(start, b, c)
     assert site.take("forgotten") > highest
