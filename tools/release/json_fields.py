@@ -43,8 +43,14 @@ def json_fields() -> set[str]:
         cluster = ClusterProcesses(Path(folder), admin_listen="127.0.0.1:0", restart_grace="1h")
         with closing(cluster):
             cluster.start()
-            commands.aim_at(cluster.nodes[cluster.leader(unanimous=True)])
+            leader = cluster.leader(unanimous=True)
+            commands.aim_at(cluster.nodes[leader])
             eventually(lambda: commands.run("ticketing-admin status")["grants_paused"])
+            # A backup has a warning only if its node knows no leader.
+            for follower in {0, 1, 2} - {leader}:
+                cluster.kill(follower)
+            eventually(lambda: commands.run("ticketing-admin status")["state"]["role"] != "leader")
+            commands.run("ticketing-admin snapshot stale-backup")
             commands.run("ticketing-admin drain")
         commands.run("ticketing-admin restore --snapshot backup --data-dir restored")
         commands.run("ticketing-admin grow --data-dir data --slots 3")
