@@ -39,6 +39,8 @@ def test_a_new_cluster_survives_a_reboot_a_power_cut_and_a_restore_onto_a_mounte
     (start,) = blocks(START)
     on_each(machines, lambda machine: edit(machine, slot=machines.index(machine)))
     on_each(machines, lambda machine: machine.run(start))
+    # On a fast computer, the power cut comes before the kernel has written the copied secrets.
+    on_each(machines, lambda machine: machine.run("sync"))
     wait_until_ready(*machines)
     checked = first_lock(client_host, CHECK)
     assert (checked.count(" leader "), checked.count(" follower ")) == (1, 2)
