@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from hosts import Site, eventually
-from recovery_steps import RECOVER, RESTORE, choose, dry_run, files_of
-from runbooks import Reader
+from recovery_steps import HOUR_OF_TOKENS, RECOVER, RESTORE, choose, dry_run, files_of
+from runbooks import Reader, on_both_servers
 
 pytestmark = pytest.mark.slow
 
@@ -47,3 +47,34 @@ def test_no_node_starts_empty_if_the_restore_is_left_out(site: Site, reader: Rea
     reader.run(stop, *hosts)
     reader.run(start, *hosts, code=7)
     assert not any(host.is_running for host in hosts)
+
+
+@on_both_servers
+def test_a_restored_node_is_kept_if_the_old_nodes_were_left_running(
+    site: Site, reader: Reader
+) -> None:
+    """If it joined their cluster instead, the tokens would stay below those of the fences."""
+    a, b, c = site.cluster()
+    highest = site.take("held") + HOUR_OF_TOKENS
+    reader.run(*reader.blocks("backup.md#take-a-backup"), leader := site.leader())
+    if leader is not a:
+        leader.copy("backup.snap", a)
+    stop, restore, start = reader.blocks(RESTORE)
+    choose(reader, a, highest, grace="0s")
+    reader.run(stop, a)
+    # The node may exit before or after systemd has seen it start.
+    assert "restored:" in reader.run(f"{restore.rstrip()} || :", a)
+    assert a.exit_code() == 4
+    assert "discards this node's tickets, and any --tokens-above" in a.log
+    assert "run the admin command `recover` on this node" in a.log
+    site.take("unknown-to-the-backup", "--lease 30s")
+
+    disable, _, recover, _ = reader.blocks(RECOVER)
+    reader.run(disable, b, c)
+    choose(reader, a, highest, grace="30s")
+    reader.run(recover, a)
+    assert site.is_paused("unknown-to-the-backup")
+    reader.run(stop, b, c)
+    reader.run(start, b, c)
+    assert site.take("unknown-to-the-backup") > highest
+    assert site.is_refused("held")

@@ -43,7 +43,8 @@ REASONS = {
     GAVE_WAY: (
         "this node was recovered with the command `recover`, but a node of the old cluster"
         " returned before the new cluster was in use, so this node gave way. If the old cluster has"
-        " a leader, move this node's data directory away and start it again, so that it joins."
+        " a leader, and its data is intact, move this node's data directory away and start it"
+        " again, so that it joins, which discards any --tokens-above that you gave it."
         f" Otherwise, the recovery can continue. {_undo(GAVE_WAY, 'old')}"
     ),
     COPIED: (

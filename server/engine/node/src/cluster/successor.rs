@@ -157,9 +157,14 @@ pub(super) fn must_stop(own: &PeerHello, other: &PeerHello) -> Option<Stop> {
         _ => is_alone.then(|| {
             Stop::from(format!(
                 "{place}, but this node is the only member of another cluster, so both would \
-                 grant the same locks. If that cluster has a leader, move only this node's data \
-                 directory away, so that it joins. Otherwise, stop the other nodes, move their \
-                 directories away, keep this one, and start this node first"
+                 grant the same locks. Decide which cluster to keep. To keep the other one, which \
+                 must have a leader, move only this node's data directory away, so that it joins. \
+                 That discards this node's tickets, and any --tokens-above that you gave it. To \
+                 keep this one, stop the other nodes, and move their directories away. Then run \
+                 the admin command `recover` on this node, even if the others had a higher term. \
+                 Give it your longest lease as --restart-grace, and a --tokens-above that is \
+                 higher than the tokens of both clusters. Start this node first. Its cluster then \
+                 has a new fingerprint"
             ))
         }),
     }

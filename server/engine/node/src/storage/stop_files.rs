@@ -76,8 +76,9 @@ impl StopFile {
             StopFile::GaveWay => format!(
                 "this node was recovered with the command `recover`, but a node of the old \
                  cluster returned before the new cluster was in use, so this node gave way. If the \
-                 old cluster has a leader, move this node's data directory away and start it \
-                 again, so that it joins. Otherwise, the recovery can continue. {}",
+                 old cluster has a leader, and its data is intact, move this node's data \
+                 directory away and start it again, so that it joins, which discards any \
+                 --tokens-above that you gave it. Otherwise, the recovery can continue. {}",
                 undo("old")
             ),
             StopFile::Copied => format!(
