@@ -22,7 +22,7 @@ from ticketing_server.peers.handshake import (
     decode_card,
     decode_opening,
 )
-from ticketing_server.peers.messages import CardExtras, Found, PeerHello
+from ticketing_server.peers.messages import Found, PeerHello
 from ticketing_server.peers.relays import RelayOpening
 from ticketing_server.protocol.constants_gen import GREETING_BYTES, GREETING_MAGIC
 from ticketing_server.protocol.formats_gen import CHECKSUM_BYTES, PROTECTION_SECRET
@@ -268,7 +268,7 @@ def seeds() -> Iterator[bytes]:
             yield pack((number + 3 * WHOLE, frame[8:]))
     yield pack((BULK, b"".join(whole)))
     yield pack((CARD, _hello(CONTROL, 3).card()))
-    newest = _hello(RELAY, 9)._replace(extras=CardExtras(is_alone=False), serves_version_3=False)
-    yield pack((CARD, newest._replace(protection=PROTECTION_SECRET).card()))
+    relay = _hello(RELAY, 9)
+    yield pack((CARD, relay._replace(protection=PROTECTION_SECRET).card()))
     yield pack((CARD, GREETING_MAGIC.ljust(GREETING_BYTES)))
-    yield pack((STRANGER, frames.frame(frames.HELLO, newest.opening())))
+    yield pack((STRANGER, frames.frame(frames.HELLO, relay.opening())))

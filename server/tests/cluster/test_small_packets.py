@@ -159,9 +159,8 @@ def test_followers_with_hung_disks_do_not_count_as_cut_off(node_kind: Program) -
     assert leader.node.raft.cut_off == []
 
 
-def test_followers_of_older_releases_that_report_no_progress_do_not_depose_the_leader(
-    node_kind: Program,
-) -> None:
+def test_followers_that_report_no_progress_do_not_depose_the_leader(node_kind: Program) -> None:
+    """A follower whose disk is full leaves its progress out of its replies."""
     network = founded(node_kind)
     leader, deliver = network.leader(), network._deliver
     network._deliver = lambda m: deliver(

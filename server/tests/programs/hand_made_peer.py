@@ -21,7 +21,6 @@ from ticketing_server.peers.handshake import (
     Hello,
     decode_opening,
 )
-from ticketing_server.peers.messages import CardExtras
 from ticketing_server.protocol.limits import TABLE_VERSION
 from ticketing_server.settings.cluster import CLUSTER_SECRET_ENV
 from ticketing_server.testing import free_ports
@@ -40,7 +39,6 @@ CARD = Hello(
     cluster_id=b"",
     client_address=b"127.0.0.1:1",
     table_versions=(1, TABLE_VERSION),
-    extras=CardExtras(is_alone=False),
 )
 _PING_S = 0.1
 _ACCEPTS_MAX = 10
@@ -152,12 +150,14 @@ class NodeWithPeer:
                 halves[pair] = sock
         raise ConnectionError("the node hasn't opened both connections of a pair")
 
-    def open(self, channel: int, pair: int = 0, secret: str = CLUSTER_SECRET, **card) -> Connection:
-        """Dial the node or let it dial, and begin a handshake. `card` changes the peer's card."""
+    def open(
+        self, channel: int, pair: int = 0, secret: str = CLUSTER_SECRET, base: Hello = CARD, **card
+    ) -> Connection:
+        """Dial the node or let it dial, and begin a handshake. `card` changes the card `base`."""
 
         def hello(channel: int, pair: int) -> Hello:
             nonce = os.urandom(NONCE_BYTES)
-            return CARD._replace(channel=channel, pair=pair, nonce=nonce, **card)
+            return base._replace(channel=channel, pair=pair, nonce=nonce, **card)
 
         if self.slot == 0:
             self._accepted = self._accepted or self._accept_pair()

@@ -196,9 +196,9 @@ pub fn encode(out: &mut Vec<u8>, message: &Message) {
             out.numbers(&[term, reply.round]);
             if let Some(received) = reply.received {
                 out.numbers(&[received]).flag(reply.has_given_way);
-                // Older releases reject the last two fields, so they are sent only if needed.
-                // `extra_ms` is the timeout extension: how much longer than usual the sender
-                // will neither vote nor campaign.
+                // The last two fields are optional, and sent only if they are set. `extra_ms` is
+                // the timeout extension: how much longer than usual the sender will neither vote
+                // nor campaign.
                 if reply.extra_ms > 0 {
                     out.flag(reply.is_receiving)
                         .extend(reply.extra_ms.to_be_bytes());
@@ -219,7 +219,7 @@ pub fn encode(out: &mut Vec<u8>, message: &Message) {
                 .flag(reply.granted);
         }),
         Body::TimeoutNow => put(out, FRAME_TIMEOUT_NOW, &[&term.to_be_bytes()]),
-        // This travels as the body of a ping, which older releases ignore.
+        // This has no frame of its own, and travels as the body of a ping.
         Body::Reverted => put(out, FRAME_PING, &[&term.to_be_bytes()]),
         Body::InstallSnapshot(_) => unreachable!("a snapshot is sent with its file"),
     }

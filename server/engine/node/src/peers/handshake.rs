@@ -124,8 +124,11 @@ impl Handshake {
         } else {
             self.prove(&self.own.encode())
         };
-        let peer = self.peer.insert(Card::decode(card)?);
-        match self.own.refusal(peer) {
+        let refusal = match Card::decode(card) {
+            Ok(peer) => self.own.refusal(self.peer.insert(peer)),
+            Err(refused) => Some(refused),
+        };
+        match refusal {
             // The peer gets this node's identity too, so that it can detect the same mismatch.
             Some(refused) => Err(PeerRefused {
                 last_bytes: [answer, refused.last_bytes].concat(),

@@ -4,8 +4,8 @@
 //! - A *slot* is a node's position in `--cluster`. A node that replaces another has the same slot,
 //!   but a new id.
 //! - A *card* ([`hello::Card`]) is a node's description of itself in the handshake: its ids, slot,
-//!   addresses and versions. Newer releases append fields, so a card also shows what its sender can
-//!   read. Some of those fields are called `extras`, which have nothing to do with `extra_ms`.
+//!   addresses and versions. Some of its fields are called `extras`, which have nothing to do with
+//!   `extra_ms`.
 //! - `extra_ms` in a heartbeat reply is a *timeout extension*. A follower with slow links promises
 //!   to wait that much longer than usual before it votes or campaigns. The leader may count the
 //!   reply towards its leader lease for that much longer.

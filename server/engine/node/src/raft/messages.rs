@@ -129,8 +129,8 @@ pub struct Heartbeat {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeartbeatReply {
     pub round: u64,
-    /// The last index up to which this leader's entries have arrived, synced or not. Older releases
-    /// don't say, and neither does a node whose disk is full.
+    /// The last index up to which this leader's entries have arrived, synced or not. A node whose
+    /// disk is full doesn't say.
     pub received: Option<u64>,
     /// Whether the sender has recently stepped down because it couldn't serve.
     pub has_given_way: bool,
