@@ -21,7 +21,7 @@ from ticketing_server.table.python.lock_table import LockTable
 from ticketing_spec import load_spec
 from ticketing_spec.codec import decode, split
 
-from ticketing_fuzz.steps import client_frames, pack, unpack
+from ticketing_fuzz.steps import pack, spec_frames, unpack
 
 MS = 1_000_000
 SPEC = load_spec()
@@ -176,7 +176,7 @@ def version_3(data: bytes) -> None:
 
 def seeds(version: int) -> Iterator[bytes]:
     """Yield single-client and multi-client seed inputs built from the test vectors."""
-    frames = client_frames(version)
+    frames = spec_frames(version, "client")
     for frame in frames:
         yield pack((0, frame))
         yield pack((0, frame), (1, frame), (LEAVE * CONNECTIONS, b""), (2, frame))
@@ -253,7 +253,7 @@ def log(data: bytes) -> None:
 def log_seeds() -> Iterator[bytes]:
     """Yield seed inputs built from the version 3 and version 5 test vectors."""
     for number, version in enumerate(_LOGGED_VERSIONS):
-        frames = client_frames(version)
+        frames = spec_frames(version, "client")
         yield from (pack((number, frame)) for frame in frames)
         whole = [frame for frame in frames if len(frame) > 3][:60]
         yield pack((number, b"".join(whole)))
@@ -283,7 +283,7 @@ def entry_seeds() -> Iterator[bytes]:
     yield b"B" + batches.encode([connect, batches.detach(link)])
     yield b"B" + batches.encode([batches.force_release(bytes(8), b"k")])
     for link, version in zip(new_links(), _LOGGED_VERSIONS, strict=True):
-        for frame in client_frames(version):
+        for frame in spec_frames(version, "client"):
             taken = _session(version).take(frame, [])
             if taken.closing is None and taken.commands:
                 run = _run_of(link, taken)

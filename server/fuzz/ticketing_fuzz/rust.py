@@ -5,7 +5,6 @@ Stable Rust can add the coverage counters that libFuzzer needs, so cargo-fuzz is
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import subprocess
@@ -16,6 +15,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
+from ticketing_fuzz.steps import spec_frames
 from tools.builds.environments import ENGINE, ROOT, WORK
 from tools.builds.versions import lacks
 
@@ -119,9 +119,9 @@ def _write_client_seeds(folder: Path) -> None:
     """Write the spec's vectors of the frames that a server sends."""
     stream = folder / "server_stream"
     stream.mkdir(parents=True)
-    for path in ROOT.glob("spec/vectors/json/v[45]-server*.json"):
-        for number, vector in enumerate(json.loads(path.read_bytes())["vectors"]):
-            (stream / f"{path.stem}-{number}").write_bytes(bytes.fromhex(vector["wire"]))
+    for version in (4, 5):
+        for number, frame in enumerate(spec_frames(version, "server")):
+            (stream / f"v{version}-{number}").write_bytes(frame)
 
 
 _CLIENT = ROOT / "clients" / "rust"

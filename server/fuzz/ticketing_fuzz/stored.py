@@ -21,7 +21,7 @@ from ticketing_server.table import batches
 from ticketing_server.table.link import Link
 
 from ticketing_fuzz.clients import LIMITS, new_links
-from ticketing_fuzz.steps import client_frames, pack, unpack
+from ticketing_fuzz.steps import pack, spec_frames, unpack
 
 LOG_ID = 5
 NEW_GROUP, DAMAGE = 0x40, 0x80
@@ -57,7 +57,7 @@ def _snapshots(version: int, links: list[Link], ops: bytes) -> Iterator[bytes]:
     replica = Replica()
     replica.apply(Entry(1, 1, NOOP, _HOUR_NS, entries.encode_noop(LIMITS, 0, 0, version)))
     replica.apply(Entry(2, 1, BATCH, _HOUR_NS, batches.encode(map(batches.connect, links))))
-    for frame in (frame for op in ops for frame in client_frames(5) if frame[0] == op):
+    for frame in (frame for op in ops for frame in spec_frames(5, "client") if frame[0] == op):
         payload = batches.encode([batches.frames(link, frame, []) for link in links])
         try:
             replica.apply(Entry(replica.index + 1, 1, BATCH, _HOUR_NS, payload))
@@ -139,7 +139,7 @@ def _segment(data: bytes) -> bytes:
 def log_seeds() -> Iterator[bytes]:
     """Yield inputs for `log` that contain every kind of record."""
     noop = entries.encode_noop(LIMITS, 0, 0)
-    frames = client_frames(5)
+    frames = spec_frames(5, "client")
     frame = b"".join(next(frame for frame in frames if frame[0] == op) for op in b"AMQ")
     link = new_links()[0]
     batch = batches.encode([batches.connect(link), batches.frames(link, frame, [])])
