@@ -1,4 +1,4 @@
-# docker build -f deploy/Dockerfile -t ticketing-server:1.0.0 server
+# docker build -f deploy/Dockerfile -t ticketing-server:1.1.0 server
 #
 # You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volume.
 FROM rust:1.95-slim-trixie AS rust

@@ -19,7 +19,7 @@
     <dependency>
       <groupId>io.github.ticketing-project</groupId>
       <artifactId>ticketing-spring-boot</artifactId>
-      <version>1.0.0</version>
+      <version>1.1.0</version>
     </dependency>
   </dependencies>
 </project>
