@@ -14,12 +14,13 @@ new=$(sed -n 's/^module //p' go.mod)
 find "$released" \( -name '*.go' -o -name go.mod \) -exec sed -i.old "s|$old|$new|g" {} +
 
 GOBIN=$work go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
+status=0
 for module in . gocronlock; do
-    [ -d "$released/$module" ] || continue
     (cd "$released/$module" && "$work/apidiff" -w "$work/released" .)
     changes=$(cd "$module" && "$work/apidiff" -incompatible "$work/released" .)
     # Every release has its own version number.
-    if printf %s "$changes" | grep -v '^- Version: value changed '; then
-        exit 1
+    if printf %s "$changes" | sed 's/^/break: /' | grep -v '^break: - Version: value changed '; then
+        status=3
     fi
 done
+exit "$status"

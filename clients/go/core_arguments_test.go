@@ -141,22 +141,20 @@ func TestLabelsAreSanitisedAndTruncated(t *testing.T) {
 	const tail = ";go/" + Version
 	room := wire.LabelBytesMax - len(tail)
 	n := strings.Repeat("n", room-1)
-	for name, want := range map[string]labels{
-		"my höst:1":               {"my höst:1", "my_h_st:1"},
-		"a\t\x7f\u0085\xff\uFFFD": {"a____\uFFFD", "a_____"},
-		n + "nnn":                 {n + "n", n + "n"},
-		n + "請n":                  {n, n + "_"},
+	for name, want := range map[string]string{
+		"my höst:1":               "my höst:1",
+		"a\t\x7f\u0085\xff\uFFFD": "a____\uFFFD",
+		n + "nnn":                 n + "n",
+		n + "請n":                  n,
 	} {
-		if got := makeLabels(name); got != (labels{want.text + tail, want.ascii + tail}) {
-			t.Errorf("makeLabels(%q) = %q, want %q, each followed by %q", name, got, want, tail)
+		if got := makeLabel(name); got != want+tail {
+			t.Errorf("makeLabel(%q) = %q, want %q", name, got, want+tail)
 		}
 	}
-	if got, err := givenLabels("ä b"); err != nil || got != (labels{"ä b", "___b"}) {
-		t.Errorf("givenLabels() = %q, %v, want %q, nil", got, err, labels{"ä b", "___b"})
-	}
+	must(t, checkLabel("ä b"))
 	for _, bad := range []string{"", "a\n", "\u009f", "\xc3", strings.Repeat("l", 65)} {
-		if _, err := givenLabels(bad); !errors.Is(err, ErrInvalidArgument) {
-			t.Errorf("givenLabels(%q): got error %v, want ErrInvalidArgument", bad, err)
+		if err := checkLabel(bad); !errors.Is(err, ErrInvalidArgument) {
+			t.Errorf("checkLabel(%q): got error %v, want ErrInvalidArgument", bad, err)
 		}
 	}
 }

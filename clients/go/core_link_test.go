@@ -1,6 +1,7 @@
 package ticketing
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -247,12 +248,14 @@ func TestAWrongFingerprintIsAnAuthError(t *testing.T) {
 	r.failedWith(r.opened, ErrAuth)
 }
 
-func TestAVersionMismatchNamesBothRanges(t *testing.T) {
-	r := newRig(t)
-	r.receive([]byte("TICKET\x06\x07\x00\xff0123456789abcdef"))
-	r.expectSent()
-	if text := r.outcome(r.opened).err.Error(); !strings.Contains(text, "the server speaks 6 to 7, this client 4 to 5") {
-		t.Fatalf("got error %q, want both ranges of versions", text)
+// REQ-CONN-VERSION
+func TestAServerWithoutVersion5GetsNoHello(t *testing.T) {
+	for _, low := range []byte{3, 6} {
+		r := newRig(t)
+		r.receive(fmt.Appendf(nil, "TICKET%c%c\x00\xff0123456789abcdef", low, low+1))
+		r.expectSent()
+		r.failedSaying(r.opened, ErrConnection,
+			fmt.Sprintf("no common version: the server speaks %d to %d, this client 5", low, low+1))
 	}
 }
 
@@ -274,9 +277,9 @@ func TestAnInvalidHandshakeFailsOpen(t *testing.T) {
 	for data, says := range map[string]string{
 		"HTTP/1.1 400":                                    "no greeting",
 		"\x15\x03\x01\x00\x02":                            "use ticketings://",
-		"TICKET\x04\x04\x09\xff0123456789abcdef":          "mode 9 is unknown",
-		"TICKET\x04\x04\x00\xff0123456789abcdefA\x00":     "",
-		"TICKET\x04\x04\x00\xff0123456789abcdefP\x00\x08": "",
+		"TICKET\x04\x05\x09\xff0123456789abcdef":          "mode 9 is unknown",
+		"TICKET\x04\x05\x00\xff0123456789abcdefA\x00":     "",
+		"TICKET\x04\x05\x00\xff0123456789abcdefP\x00\x08": "",
 	} {
 		r := newRig(t)
 		r.receive([]byte(data))

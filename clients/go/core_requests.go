@@ -27,7 +27,6 @@ func (s opSet) has(op byte) bool { return s&(1<<(op-'A')) != 0 }
 
 var (
 	acquires     = ops(wire.OpAcquire, wire.OpAcquireSet, wire.OpAcquireLimited)
-	ofSharing    = ops(wire.OpAcquireLimited, wire.OpInspect)
 	alwaysResent = ops(wire.OpRelease, wire.OpCancel)
 )
 

@@ -53,36 +53,6 @@ func TestLimitsAreSentAndResent(t *testing.T) {
 	}
 }
 
-// REQ-VERSION-TOOOLD REQ-VERSION-CANCEL
-func TestAnOldServerFailsOnlyTheNewCalls(t *testing.T) {
-	r := readyRig(t)
-	_, written := r.acquire(acquireOptions{limit: 2}, "a")
-	_, inspecting := r.inspect("a")
-	_, exclusive := r.acquire(acquireOptions{limit: 1}, "b")
-	r.sent()
-	r.loseConnection()
-	_, unwritten := r.acquire(acquireOptions{shared: true}, "c")
-	r.maxVersion = 4
-	r.welcome(wire.RoleStandalone, "")
-	_, later := r.acquire(acquireOptions{shared: true}, "d")
-	_, inspectingLater := r.inspect("d")
-	for _, c := range []*call{written, inspecting, unwritten, later, inspectingLater} {
-		r.failedSaying(c, ErrInvalidArgument, "too old")
-	}
-	r.waits(exclusive)
-	r.acquire(acquireOptions{}, "e")
-	r.expectSent(
-		"acquire key=b lease_ms=30000 request_id=3 wait_ms=4294967295",
-		"cancel acquire_id=1 key=a request_id=5",
-		"acquire key=e lease_ms=30000 request_id=8 wait_ms=4294967295")
-
-	r.loseConnection()
-	_, upgraded := r.inspect("d")
-	r.maxVersion = 5
-	r.welcome(wire.RoleStandalone, "")
-	r.waits(upgraded)
-}
-
 // REQ-VERSION-PENDING REQ-ERROR-FORBIDDEN
 func TestARefusedCallLeavesTheConnectionOpen(t *testing.T) {
 	for code, sentinel := range map[uint64]error{wire.ErrorUpgradePending: ErrInvalidArgument, wire.ErrorForbidden: ErrAuth} {

@@ -35,7 +35,7 @@ var (
 	// permit the operation.
 	ErrAuth = errors.New("ticketing: authentication failed")
 	// ErrInvalidArgument means that the client rejected an argument, that the lease exceeds the
-	// server's limit, or that the server is too old for the call.
+	// server's limit, or that the call needs a cluster's upgrade to be complete.
 	ErrInvalidArgument = errors.New("ticketing: invalid argument")
 	// ErrOverloaded means that the server has reached a limit and did not queue the request. Try
 	// again later.

@@ -121,7 +121,7 @@ func (r *replayer) create(hosts, replyTimeoutMs, releaseOnClose, connectForMs st
 	settings := &coreSettings{
 		clientID:       42,
 		seed:           []byte(strings.Repeat("x", 16)),
-		labels:         labels{"lockstep", "lockstep"},
+		label:          "lockstep",
 		secret:         "secret",
 		replyTimeoutNs: numberIn[int64](replyTimeoutMs) * nsPerMs,
 		releaseOnClose: releaseOnClose == "1",

@@ -64,7 +64,7 @@ func (f frame) String() string {
 func newRig(t *testing.T, changes ...func(*coreSettings)) *rig {
 	t.Helper()
 	settings := &coreSettings{
-		endpoints: []endpoint{hostA}, clientID: 42, seed: []byte("0123456789abcdef"), labels: labels{"a test;go/0", "a_test;go/0"},
+		endpoints: []endpoint{hostA}, clientID: 42, seed: []byte("0123456789abcdef"), label: "a test;go/0",
 		replyTimeoutNs: 10 * nsPerS, releaseOnClose: true, observed: true,
 	}
 	for _, change := range changes {
@@ -157,13 +157,9 @@ func (r *rig) greet() {
 		r.t.Fatalf("the greeting was answered with %v", frames)
 	}
 	r.hello = frames[0].fields
-	version, label := byte(5), "a test;go/0"
-	if r.maxVersion == 4 {
-		version, label = 4, "a_test;go/0"
-	}
 	hello := wire.Hello{
-		Version: version, ClientID: 42, Connection: uint32(r.hello["connection"].(uint64)),
-		Nonce: wire.ClientNonce(r.core.settings.seed, r.hello["connection"].(uint64)), Label: []byte(label),
+		Version: 5, ClientID: 42, Connection: uint32(r.hello["connection"].(uint64)),
+		Nonce: wire.ClientNonce(r.core.settings.seed, r.hello["connection"].(uint64)), Label: []byte("a test;go/0"),
 	}
 	if !wire.SameProof(hello.Mac(nil, r.greeting), r.hello["mac"].([]byte)) {
 		r.t.Fatal("the mac of the hello is wrong")

@@ -116,7 +116,7 @@ func isLegal(field string, values frameFields) bool {
 	case "limit":
 		return number >= wire.HolderLimitMin
 	case "label":
-		return wire.IsLabelText(byte(values["version"].(uint64)), values[field].([]byte))
+		return wire.IsLabelText(values[field].([]byte))
 	}
 	return true
 }

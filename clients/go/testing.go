@@ -57,7 +57,7 @@ func newFakeDriver() (*driver, *fakeServer) {
 		core: newCore(&coreSettings{}), log: &logQueue{logger: slog.New(slog.DiscardHandler)}, armedNs: never,
 		stalls: stallWatch{expectedNs: never}, fakeServer: server.answerAll, closed: make(chan struct{}),
 	}
-	d.core.link.state, d.core.link.version = ready, wire.ProtocolVersion
+	d.core.link.state = ready
 	return d, server
 }
 

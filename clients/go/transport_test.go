@@ -202,7 +202,7 @@ func TestSettingsAreReadFromTheEnvironment(t *testing.T) {
 	must(t, err)
 	defer c.Close()
 	expectAcquireAndRelease(t, c)
-	if label := c.driver.core.settings.labels.text; label != "from the environment;go/"+Version {
+	if label := c.driver.core.settings.label; label != "from the environment;go/"+Version {
 		t.Errorf("label = %q, want the name from TICKETING_NAME and the version", label)
 	}
 	err = failingDial(t, "", Secret("wrong"))
@@ -213,11 +213,11 @@ func TestIdentityOptionsAreApplied(t *testing.T) {
 	s := sharedServer(t)
 	c := s.dial(Name("worker 7"), ClientID(7), Seed([16]byte{1}), Fingerprint(make([]byte, 32)))
 	settings := c.driver.core.settings
-	if settings.labels.text != "worker 7;go/"+Version || settings.clientID != 7 || settings.seed[0] != 1 {
+	if settings.label != "worker 7;go/"+Version || settings.clientID != 7 || settings.seed[0] != 1 {
 		t.Errorf("got settings %+v, want the given name, client id and seed", settings)
 	}
 	other := s.dial(Label("whole")).driver.core.settings
-	if other.labels.text != "whole" || other.clientID == 7 || string(other.seed) == string(settings.seed) {
+	if other.label != "whole" || other.clientID == 7 || string(other.seed) == string(settings.seed) {
 		t.Errorf("got settings %+v, want the given label, and a new client id and seed", other)
 	}
 	err := failingDial(t, s.url, Fingerprint([]byte(strings.Repeat("f", 32))))

@@ -107,7 +107,7 @@ TICKETING_API ticketing_status ticketing_acquire_cancellable(ticketing_client *c
  *
  * A limit of 1 is an exclusive lock, 2 to 65,534 is a semaphore, and TICKETING_SHARED is a reader.
  * Requests are granted in order of arrival. If the holders' limits differ, the smallest applies.
- * Returns TICKETING_INVALID_ARGUMENT for any other limit, or if the server is too old.
+ * Returns TICKETING_INVALID_ARGUMENT for any other limit.
  */
 TICKETING_API ticketing_status ticketing_acquire_limited(ticketing_client *client, const char *key, int64_t limit,
                                                          const ticketing_acquire_options *options,
@@ -137,7 +137,7 @@ TICKETING_API ticketing_status ticketing_adopt(ticketing_client *client, const c
                                                ticketing_error *error);
 /**
  * Finds out who holds a key, and how many wait for it. The answer is only a hint, because it may be
- * out of date when it arrives. Returns TICKETING_INVALID_ARGUMENT if the server is too old.
+ * out of date when it arrives.
  */
 TICKETING_API ticketing_status ticketing_inspect(ticketing_client *client, const char *key,
                                                  ticketing_inspection *inspection, ticketing_error *error);

@@ -26,7 +26,7 @@ void tk_name_by_process(struct tk_settings *settings)
     if (gethostname(host, sizeof host - 1) != 0)
         snprintf(host, sizeof host, "unknown");
     snprintf(name, sizeof name, "%s:%ld", host, (long)getpid());
-    tk_make_labels(name, &settings->labels);
+    tk_make_label(name, settings->label);
 }
 
 /* Returns a copy of a variable without the white space around it, or NULL if nothing is left. */
@@ -63,10 +63,10 @@ static ticketing_status set_secret(ticketing_client *client, const char *given, 
 static ticketing_status set_label(ticketing_client *client, const ticketing_options *options, ticketing_error *error)
 {
     if (options->label)
-        return tk_check_label(options->label, &client->settings.labels, error);
+        return tk_check_label(options->label, client->settings.label, error);
     char *name = given_or_variable(options->name, "TICKETING_NAME");
     if (name && *name) {
-        tk_make_labels(name, &client->settings.labels);
+        tk_make_label(name, client->settings.label);
     } else {
         client->is_named_by_process = true;
         tk_name_by_process(&client->settings);

@@ -10,10 +10,9 @@ static const uint8_t *expect_frame(struct rig *rig, char op, uint64_t id)
     return frame;
 }
 
-static void connect_to(struct rig *rig, uint8_t version)
+static void connect_to_server(struct rig *rig)
 {
     rig_begin(rig);
-    rig->version = version;
     rig_welcome(rig, 3600);
 }
 
@@ -43,11 +42,6 @@ static void expect_error(struct tk_call *call, ticketing_status status, const ch
     rig_free(call);
 }
 
-static void expect_too_old(struct tk_call *call)
-{
-    expect_error(call, TICKETING_INVALID_ARGUMENT, "too old: it speaks protocol version 4");
-}
-
 /* Answers with 20 holders, 3 waiters and a pause of 250 ms, and lists one holder `count` times. */
 static void answer_inspect(struct rig *rig, uint64_t id, int count, uint16_t limit, const char *label)
 {
@@ -64,7 +58,7 @@ static void answer_inspect(struct rig *rig, uint64_t id, int count, uint16_t lim
 static void a_limit_chooses_the_frame_and_survives_a_reconnect(void)
 {
     struct rig rig;
-    connect_to(&rig, 5);
+    connect_to_server(&rig);
     struct tk_call *calls[4];
     calls[0] = rig_acquire_limited(&rig, "k", 1);
     calls[1] = rig_acquire_limited(&rig, "k", 65534);
@@ -82,45 +76,32 @@ static void a_limit_chooses_the_frame_and_survives_a_reconnect(void)
     rig_end(&rig);
 }
 
-static void calls_that_version_4_lacks_fail_unsent_but_use_up_ids(void)
+/* REQ-CONN-VERSION */
+static void a_server_without_version_5_gets_no_hello(void)
 {
-    struct rig rig;
-    connect_to(&rig, 4);
-    expect_too_old(rig_acquire_limited(&rig, "k", 2));
-    expect_too_old(rig_acquire_limited(&rig, "k", TICKETING_SHARED));
-    expect_too_old(rig_inspect(&rig, "k"));
-    struct tk_call *exclusive = rig_acquire_limited(&rig, "k", 1);
-    expect_frame(&rig, TICKETING_OP_ACQUIRE, 4);
-    disconnect(&rig);
-    struct tk_call *between = rig_inspect(&rig, "k");
-    CHECK(!between->is_done); /* The next server may be newer. */
-    cancel(&rig, between);
-    cancel(&rig, exclusive);
-    rig_end(&rig);
-}
-
-static void a_reconnect_to_an_old_server_cancels_only_what_was_written(void)
-{
-    struct rig rig;
-    connect_to(&rig, 5);
-    struct tk_call *written = rig_acquire_limited(&rig, "a", 2), *inspect = rig_inspect(&rig, "a");
-    expect_frame(&rig, TICKETING_OP_ACQUIRE_LIMITED, 1);
-    expect_frame(&rig, TICKETING_OP_INSPECT, 2);
-    struct tk_call *exclusive = rig_acquire_limited(&rig, "b", 1), *unwritten = rig_acquire_limited(&rig, "c", 2);
-    reconnect_to(&rig, 4);
-    expect_too_old(written);
-    expect_too_old(inspect);
-    expect_too_old(unwritten);
-    expect_frame(&rig, TICKETING_OP_ACQUIRE, 3);
-    CHECK(cancel_frame_acquire_id(expect_frame(&rig, TICKETING_OP_CANCEL, 5)) == 1 && rig_sent(&rig) == NULL);
-    cancel(&rig, exclusive);
-    rig_end(&rig);
+    static const struct {
+        uint8_t lowest, highest;
+        const char *error;
+    } servers[] = {{4, 4, "no common version: the server speaks 4 to 4, this client 5"},
+                   {6, 7, "no common version: the server speaks 6 to 7, this client 5"}};
+    for (size_t i = 0; i < sizeof servers / sizeof *servers; i++) {
+        struct rig rig;
+        uint8_t greeting[TICKETING_GREETING_BYTES] = "TICKET";
+        greeting[TICKETING_GREETING_MAGIC_BYTES] = servers[i].lowest;
+        greeting[TICKETING_GREETING_MAGIC_BYTES + 1] = servers[i].highest;
+        rig_begin(&rig);
+        rig_receive(&rig, greeting, sizeof greeting);
+        CHECK(rig_sent(&rig) == NULL);
+        const char *found = strstr(rig.core->round_failure.text, "no common version");
+        CHECK(found && strcmp(found, servers[i].error) == 0);
+        rig_end(&rig);
+    }
 }
 
 static void an_error_reply_fails_one_call_and_keeps_the_connection(void)
 {
     struct rig rig;
-    connect_to(&rig, 5);
+    connect_to_server(&rig);
     struct tk_call *shared = rig_acquire_limited(&rig, "k", 2), *inspect = rig_inspect(&rig, "k");
     while (rig_sent(&rig))
         continue;
@@ -136,7 +117,7 @@ static void an_error_reply_fails_one_call_and_keeps_the_connection(void)
 static void a_forbidden_renewal_is_logged_once(void)
 {
     struct rig rig;
-    connect_to(&rig, 5);
+    connect_to_server(&rig);
     struct tk_call *call = rig_acquire(&rig, "k", 3000, TICKETING_DEFAULT, 1);
     expect_frame(&rig, TICKETING_OP_ACQUIRE, 1);
     rig_reply_granted(&rig, 1, 7, 0);
@@ -170,7 +151,7 @@ static void inspect_describes_each_holder(void)
     CHECK(strlen(longest) == TICKETING_LABEL_BYTES_MAX);
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct rig rig;
-        connect_to(&rig, 5);
+        connect_to_server(&rig);
         struct tk_call *call = rig_inspect(&rig, "k");
         expect_frame(&rig, TICKETING_OP_INSPECT, 1);
         answer_inspect(&rig, 1, 16, cases[i].sent_limit, cases[i].label);
@@ -189,7 +170,7 @@ static void inspect_describes_each_holder(void)
 static void an_inspect_is_resent_after_a_malformed_reply_and_still_times_out(void)
 {
     struct rig rig;
-    connect_to(&rig, 5);
+    connect_to_server(&rig);
     struct tk_call *call = rig_inspect(&rig, "k");
     expect_frame(&rig, TICKETING_OP_INSPECT, 1);
     answer_inspect(&rig, 1, 17, 2, "a");
@@ -203,42 +184,39 @@ static void an_inspect_is_resent_after_a_malformed_reply_and_still_times_out(voi
     rig_end(&rig);
 }
 
-static bool is_named(const char *name, const char *ascii, const char *text)
+static bool is_named(const char *name, const char *shown)
 {
-    struct tk_labels labels, wanted;
-    tk_make_labels(name, &labels);
-    snprintf(wanted.ascii, sizeof wanted.ascii, "%s;c/%s", ascii, TICKETING_VERSION);
-    snprintf(wanted.text, sizeof wanted.text, "%s;c/%s", text, TICKETING_VERSION);
-    return strcmp(labels.ascii, wanted.ascii) == 0 && strcmp(labels.text, wanted.text) == 0;
+    char label[TICKETING_LABEL_BYTES], wanted[TICKETING_LABEL_BYTES];
+    tk_make_label(name, label);
+    snprintf(wanted, sizeof wanted, "%s;c/%s", shown, TICKETING_VERSION);
+    return strcmp(label, wanted) == 0;
 }
 
-static void labels_are_sanitised_and_validated_as_ascii_and_utf8(void)
+static void labels_are_sanitised_and_validated_as_utf8(void)
 {
-    CHECK(is_named("é b\n\xc2\x85", "___b___", "é b__"));
+    CHECK(is_named("é b\n\xc2\x85", "é b__"));
     /* A cut character, a surrogate, an overlong form, what lies above U+10FFFF, and a cut end. */
-    CHECK(is_named("\xe8\xab-\xed\xa0\x80-\xc0\x80-\xf4\x90-\xf0\x9f\x98", "__-___-__-__-___", "_-___-__-__-_"));
-    struct tk_labels labels;
-    tk_make_labels("請請請請請請請請請請請請請請請請請請請請請請a", &labels);
-    const char *tail = strchr(labels.text, ';');
-    CHECK(tk_is_label(labels.text, strlen(labels.text)) && strlen(labels.text) > 61 && (tail - labels.text) % 3 == 0);
+    CHECK(is_named("\xe8\xab-\xed\xa0\x80-\xc0\x80-\xf4\x90-\xf0\x9f\x98", "_-___-__-__-_"));
+    char label[TICKETING_LABEL_BYTES];
+    tk_make_label("請請請請請請請請請請請請請請請請請請請請請請a", label);
+    const char *tail = strchr(label, ';');
+    CHECK(tk_is_label(label, strlen(label)) && strlen(label) > 61 && (tail - label) % 3 == 0);
     ticketing_error error;
-    CHECK(tk_check_label("é b", &labels, &error) == TICKETING_OK);
-    CHECK(strcmp(labels.ascii, "___b") == 0 && strcmp(labels.text, "é b") == 0);
+    CHECK(tk_check_label("é b", label, &error) == TICKETING_OK && strcmp(label, "é b") == 0);
     const char *const wrong[] = {"",         "a\tb", "\x7f",
                                  "\xc2\x9f", "\xc3", "請請請請請請請請請請請請請請請請請請請請請請"};
     for (size_t i = 0; i < sizeof wrong / sizeof *wrong; i++)
-        CHECK(tk_check_label(wrong[i], &labels, &error) == TICKETING_INVALID_ARGUMENT);
+        CHECK(tk_check_label(wrong[i], label, &error) == TICKETING_INVALID_ARGUMENT);
 }
 
 int main(void)
 {
     RUN(a_limit_chooses_the_frame_and_survives_a_reconnect);
-    RUN(calls_that_version_4_lacks_fail_unsent_but_use_up_ids);
-    RUN(a_reconnect_to_an_old_server_cancels_only_what_was_written);
+    RUN(a_server_without_version_5_gets_no_hello);
     RUN(an_error_reply_fails_one_call_and_keeps_the_connection);
     RUN(a_forbidden_renewal_is_logged_once);
     RUN(inspect_describes_each_holder);
     RUN(an_inspect_is_resent_after_a_malformed_reply_and_still_times_out);
-    RUN(labels_are_sanitised_and_validated_as_ascii_and_utf8);
+    RUN(labels_are_sanitised_and_validated_as_utf8);
     return 0;
 }

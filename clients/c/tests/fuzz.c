@@ -34,8 +34,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct rig rig;
     struct tk_call *calls[6];
     rig_begin(&rig);
-    if (size > 0 && (data[0] & 6) == 2)
-        rig.version = 4;
     if (size > 0 && (data[0] & 8))
         rig.role = TICKETING_ROLE_LEADER;
     if (size > 0 && (data[0] & 1)) /* Half of the inputs begin after the handshake. */

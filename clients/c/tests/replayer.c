@@ -216,7 +216,7 @@ static void on_new(void)
     discard_core();
     settings = (struct tk_settings){.client_id = 42, .secret = "secret", .key_prefix = "", .observed = true};
     memset(settings.seed, 'x', sizeof settings.seed);
-    CHECK(tk_check_label("lockstep", &settings.labels, &error) == TICKETING_OK);
+    CHECK(tk_check_label("lockstep", settings.label, &error) == TICKETING_OK);
     CHECK(snprintf(url, sizeof url, "ticketing://%s", next_word()) < (int)sizeof url);
     CHECK(tk_parse_url(url, &settings.target, &error) == TICKETING_OK);
     settings.reply_timeout_ns = next_number() * TK_NS_PER_MS;

@@ -8,7 +8,7 @@ void rig_begin(struct rig *rig)
     ticketing_error error;
     memset(rig, 0, sizeof *rig);
     CHECK(tk_parse_url("ticketing://10.0.0.1:5225", &rig->settings.target, &error) == TICKETING_OK);
-    CHECK(tk_check_label("a test", &rig->settings.labels, &error) == TICKETING_OK);
+    CHECK(tk_check_label("a test", rig->settings.label, &error) == TICKETING_OK);
     rig->version = 5;
     rig->role = TICKETING_ROLE_STANDALONE;
     rig->settings.secret = tk_copy_text("a secret of the tests");
@@ -53,8 +53,8 @@ void rig_welcome(struct rig *rig, uint16_t keepalive_s)
     uint8_t frame[TICKETING_HEADER_BYTES + 67] = {TICKETING_REPLY_WELCOME, 0, 67, rig->role};
     rig_receive(rig, greeting, sizeof greeting);
     const uint8_t *hello = rig_sent(rig);
-    CHECK(hello && hello[0] == TICKETING_OP_HELLO && hello[3] == (rig->version == 4 ? 4 : 5));
-    CHECK(memcmp(hello + 64, rig->version == 4 ? "a_test" : "a test", 6) == 0);
+    CHECK(hello && hello[0] == TICKETING_OP_HELLO && hello[3] == 5);
+    CHECK(memcmp(hello + 64, "a test", 6) == 0);
     rig->client_id = hello_frame_client_id(hello);
     tk_put(frame + 4, keepalive_s, 2);
     struct tk_reply welcome = tk_parse_reply(frame);

@@ -59,7 +59,7 @@ namespace Ticketing
         /// <remarks>The answer is only a hint, because the key can change hands at any time.</remarks>
         /// <exception cref="TicketingException"><see cref="ErrorKind.Connection"/> if the server does not
         /// respond in time, <see cref="ErrorKind.Auth"/> if the secret may not use the key, or <see
-        /// cref="ErrorKind.InvalidArgument"/> if the key is invalid or the server is too old.</exception>
+        /// cref="ErrorKind.InvalidArgument"/> if the key is invalid or the cluster's upgrade is incomplete.</exception>
         Task<Inspection> InspectAsync(LockKey key, CancellationToken cancellationToken = default) =>
             throw new NotSupportedException($"{GetType()} does not implement {nameof(InspectAsync)}");
 

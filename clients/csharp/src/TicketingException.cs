@@ -16,7 +16,8 @@ namespace Ticketing
         /// <summary>The client's secret does not match the server's, or may not use the key.</summary>
         Auth,
 
-        /// <summary>The client or the server rejected an argument, or the server is too old for the call.</summary>
+        /// <summary>The client or the server rejected an argument, or the call needs a cluster's upgrade to be
+        /// complete.</summary>
         InvalidArgument,
 
         /// <summary>The server has reached a limit. Try again later.</summary>

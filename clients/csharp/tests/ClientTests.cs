@@ -141,8 +141,7 @@ namespace Ticketing.Tests
                 var options = new ClientOptions { ConnectFor = TestServer.Patience };
                 await using var client = await TicketingClient.ConnectAsync(null, options);
                 var version = typeof(TicketingClient).Assembly.GetName().Version!.ToString(3);
-                var label = client.Driver.Settings.Label.For(4);
-                Assert.Equal($"web_1;csharp/{version}", System.Text.Encoding.ASCII.GetString(label));
+                Assert.Equal($"web 1;csharp/{version}", System.Text.Encoding.UTF8.GetString(client.Driver.Settings.Label));
                 Environment.SetEnvironmentVariable("TICKETING_SECRET", "wrong");
                 var refused = await Assert.ThrowsAsync<TicketingException>(() => TicketingClient.ConnectAsync());
                 Assert.Equal(ErrorKind.Auth, refused.Kind);

@@ -113,10 +113,8 @@ namespace Ticketing.Tests
                 throw new MalformedException($"a lease of {lease} ms");
             if (name == "acquire_limited" && Number("limit") < HolderLimitMin)
                 throw new MalformedException($"a limit of {Number("limit")}");
-            if (name == "hello" && Number("version") >= Checks.SharingVersion)
+            if (name == "hello")
                 Checks.Label((byte[])values["label"]);
-            else if (name == "hello" && ((byte[])values["label"]).Any(value => value < 0x21 || value > 0x7E))
-                throw new MalformedException("the label is not printable ASCII without spaces");
         }
 
         private sealed class Layout

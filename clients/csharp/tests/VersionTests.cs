@@ -1,50 +1,41 @@
 using System.Linq;
 using System.Text;
 using Ticketing.Core;
+using Ticketing.Wire;
 using Xunit;
 using static Ticketing.ConstantsGen;
 
 namespace Ticketing.Tests
 {
-    /// <summary>Tests what the core does with each protocol version, against a scripted server.</summary>
+    /// <summary>Tests the protocol version, labels, limits and inspection against a scripted server.</summary>
     public class VersionTests
     {
         private readonly Rig rig = new Rig();
 
+        // REQ-VERSION-HIGHEST
         [Theory]
-        [InlineData(4, 4, "test___")]
-        [InlineData(5, 5, "test é")]
-        [InlineData(6, 5, "test é")]
-        public void TheHelloHasTheHighestCommonVersion(int offered, int chosen, string label)
+        [InlineData(5)]
+        [InlineData(6)]
+        public void TheHelloHasVersion5(int offered)
         {
             Reconnect(offered);
-            Assert.Equal((ulong)chosen, rig.Hello["version"]);
-            Assert.Equal(label, Encoding.UTF8.GetString((byte[])rig.Hello["label"]));
+            Assert.Equal(5UL, rig.Hello["version"]);
+            Assert.Equal("test é", Encoding.UTF8.GetString((byte[])rig.Hello["label"]));
         }
 
-        [Fact]
-        public void AVersion5CallIsNotSentToAnOlderServer()
+        // REQ-CONN-VERSION
+        [Theory]
+        [InlineData(4, 4)]
+        [InlineData(6, 7)]
+        public void AServerWithoutVersion5GetsNoHello(int lowest, int highest)
         {
-            Reconnect(4);
-            foreach (var (call, _) in new[] { rig.Acquire("k", limit: 3), rig.Inspect("k") })
-            {
-                Assert.Equal(ErrorKind.InvalidArgument, Rig.Error(call).Kind);
-                Assert.Matches("too old.*version 4.*version 5", Rig.Error(call).Message);
-            }
-            rig.Acquire("k");
-            Assert.Equal("acquire 3", rig.SentText());
-        }
-
-        [Fact]
-        public void AfterADowngradeOnlyASentAcquireIsCancelled()
-        {
-            var calls = new[] { rig.Acquire("k", limit: 3), rig.Inspect("k") }.ToList();
-            rig.Acquire("plain");
-            Assert.Equal("acquire_limited 1, inspect 2, acquire 3", rig.SentText());
-            calls.Add(rig.Acquire("unsent", limit: HolderLimitShared));
-            Reconnect(4);
-            Assert.Equal("acquire 3, cancel 5", rig.SentText());
-            Assert.True(calls.All(one => Rig.Error(one.Call).Kind == ErrorKind.InvalidArgument));
+            var opening = new Rig("192.0.2.1");
+            var fields = new byte[] { (byte)lowest, (byte)highest, ModeStandalone, 255 };
+            opening.Core.Receive(opening.Core.Link.Serial, Bytes.Join(GreetingMagic, fields, opening.Nonce), opening.NowNs);
+            opening.Run();
+            Assert.Empty(opening.Sent());
+            Assert.Matches($"no common version: the server speaks {lowest} to {highest}, this client 5$",
+                           Rig.Error(opening.Opened).Message);
         }
 
         [Fact]
@@ -91,10 +82,9 @@ namespace Ticketing.Tests
         [Fact]
         public void NamesAreSanitisedAndInvalidLabelsAreRejected()
         {
-            string Text(string name, int version) => Encoding.UTF8.GetString(Label.FromName(name, "1").For(version));
-            Assert.Equal("müller café___😀;csharp/1", Text("müller café\n\u0085\uD800😀", 5));
-            Assert.Equal("m_ller_caf__;csharp/1", Text("müller café😀", 4));
-            Assert.Equal(new string('請', 18) + ";csharp/1", Text(new string('請', 30), 5));
+            string Text(string name) => Encoding.UTF8.GetString(Label.FromName(name, "1"));
+            Assert.Equal("müller café___😀;csharp/1", Text("müller café\n\u0085\uD800😀"));
+            Assert.Equal(new string('請', 18) + ";csharp/1", Text(new string('請', 30)));
             foreach (var label in new[] { "", "a\tb", "\u009F", "\uDC00", new string('é', 33) })
                 Assert.Contains("Label needs", Assert.Throws<TicketingException>(() => Label.Explicit(label)).Message);
         }

@@ -7,7 +7,7 @@ import { inspect } from "node:util";
 import { SleepAwareClock } from "../src/clock.js";
 import * as args from "../src/core/arguments.js";
 import { Deadlines, NEVER } from "../src/core/deadlines.js";
-import { givenLabels, type Labels, makeLabels } from "../src/core/labels.js";
+import { givenLabel, makeLabel } from "../src/core/labels.js";
 import { parseAddress, parseUrl } from "../src/core/urls.js";
 import { connect, InvalidArgumentError, VERSION } from "../src/index.js";
 
@@ -103,20 +103,19 @@ test("REQ-ARGS-SET: a set is sorted by unsigned bytes and deduplicated", () => {
 });
 
 test("REQ-BYTES-LABEL: a label sanitises and truncates the name, and keeps its suffix", () => {
-  const both = ({ text, ascii }: Labels) => [text, ascii].map((bytes) => `${Buffer.from(bytes)}`);
   const tail = ";javascript/0.1.0";
   const x = "x".repeat(63 - tail.length);
-  for (const [name, text, ascii] of [
-    ["a b\té😀", "a b_é😀", "a_b___"],
-    ["\x7f\x85\ud800\ufffd", "___\ufffd", "____"],
-    [`${x}xxx`, `${x}x`, `${x}x`],
-    [`${x}請x`, x, `${x}_`],
+  for (const [name, text] of [
+    ["a b\té😀", "a b_é😀"],
+    ["\x7f\x85\ud800\ufffd", "___\ufffd"],
+    [`${x}xxx`, `${x}x`],
+    [`${x}請x`, x],
   ]) {
-    assert.deepEqual(both(makeLabels(name, "0.1.0")), [text + tail, ascii + tail]);
+    assert.equal(`${Buffer.from(makeLabel(name, "0.1.0"))}`, text + tail);
   }
-  assert.deepEqual(both(givenLabels("ä b")), ["ä b", "___b"]);
+  assert.equal(`${Buffer.from(givenLabel("ä b"))}`, "ä b");
   for (const bad of ["", "a\n", "\x9f", "\ud800", Uint8Array.of(0xc3), "x".repeat(65)]) {
-    assert.throws(() => givenLabels(bad), InvalidArgumentError);
+    assert.throws(() => givenLabel(bad), InvalidArgumentError);
   }
 });
 

@@ -13,17 +13,16 @@ import { A, B, C, LEADER, Rig } from "./rig.js";
 const THREE = { endpoints: [A, B, C] };
 const TWO = { endpoints: [A, B] };
 
-test("REQ-BYTES-SOURCE REQ-BYTES-NONCE REQ-HELLO-MAC: each hello has its own number, nonce and MAC", () => {
+test("REQ-BYTES-SOURCE REQ-BYTES-NONCE REQ-HELLO-MAC REQ-VERSION-HIGHEST: each hello has its own number, nonce and MAC", () => {
   const rig = new Rig({ secret: Buffer.from("s3"), connectForMs: 60_000 }).open();
-  const { seed, labels, secret } = rig.core.settings;
+  const { seed, label, secret } = rig.core.settings;
   for (const n of [1, 2, 3]) {
-    const [version, label] = n === 1 ? [4, labels.ascii] : [5, labels.text];
     rig.untilConnecting();
-    rig.greet(4, 3 + n);
+    rig.greet(4, 4 + n);
     const nonce = clientNonce(seed, n);
-    const mac = clientMac(secret, rig.greeting, version, 42n, n, nonce, label);
+    const mac = clientMac(secret, rig.greeting, 5, 42n, n, nonce, label);
     const fields = {
-      version,
+      version: 5,
       client_id: 42n,
       connection: n,
       client_nonce: nonce,
@@ -262,8 +261,11 @@ test("REQ-CONN-VERSION: without a common version, connecting fails before the he
   const rig = new Rig(TWO).open();
   rig.greet(6, 9);
   assert.equal(rig.output().length, 0);
-  rig.greet(1, 3);
-  assert.match(rig.opened.error.message, /no common version.*6 to 9/);
+  rig.greet(4, 4);
+  assert.equal(rig.output().length, 0);
+  const { message } = rig.opened.error;
+  assert.match(message, /no common version: the server speaks 6 to 9, this client 5;/);
+  assert.match(message, /no common version: the server speaks 4 to 4, this client 5$/);
 });
 
 test("REQ-CONN-FINGERPRINT: only a server with the pinned fingerprint is accepted", () => {

@@ -1,4 +1,4 @@
-/** Tests limits, inspect and servers that lack them, on the core alone. */
+/** Tests limits and inspect on the core alone. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -37,36 +37,6 @@ test("REQ-ARGS-LIMITSENT: limits are sent and resent, and a wrong one takes no i
     rig.disconnect();
     rig.ready();
   }
-});
-
-test("REQ-VERSION-TOOOLD REQ-VERSION-CANCEL: an old server fails only the new calls", () => {
-  const rig = new Rig().ready();
-  const calls = [rig.acquire("a", { limit: 2 }), rig.inspect()];
-  const exclusive = rig.acquire("b", { limit: 1 });
-  rig.output();
-  rig.disconnect();
-  calls.push(rig.acquire("c", { shared: true }));
-  rig.maxVersion = 4;
-  rig.ready();
-  calls.push(rig.acquire("d", { shared: true }), rig.inspect());
-  for (const { outcome } of calls) {
-    assert.equal(outcome.kind, "invalid_argument");
-    assert.match(outcome.error.message, /too old.*version 4.*version 5/);
-  }
-  assert.ok(!exclusive.outcome.done);
-  rig.acquire("e");
-  assert.deepEqual(
-    rig.sent().map(({ name, fields }) => [name, fields.request_id, fields.acquire_id]),
-    [
-      ["acquire", 3n, undefined],
-      ["cancel", 5n, 1n],
-      ["acquire", 8n, undefined],
-    ],
-  );
-  rig.disconnect();
-  rig.inspect();
-  rig.maxVersion = 5;
-  assert.ok(rig.ready().names().includes("inspect"));
 });
 
 test("REQ-VERSION-PENDING REQ-ERROR-FORBIDDEN: a refused call leaves the connection open", () => {

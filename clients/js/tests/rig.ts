@@ -27,7 +27,7 @@ const SETTINGS: CoreSettings = {
   clientId: 42n,
   hasRandomId: false,
   seed: Uint8Array.from({ length: 16 }, (_, at) => at),
-  labels: { text: Buffer.from("a test;javascript/0"), ascii: Buffer.from("a_test;javascript/0") },
+  label: Buffer.from("a test;javascript/0"),
   secret: Buffer.alloc(0),
   secretSource: "TICKETING_SECRET",
   fingerprint: undefined,
@@ -98,8 +98,6 @@ export class Rig {
   searches = 0;
   readonly opened = new Outcome();
   greeting = Buffer.alloc(0);
-  /** The highest version that the next greeting offers. */
-  maxVersion = 5;
   /** The nonce of the next greeting. */
   nonce = Buffer.alloc(16, 100);
 
@@ -203,7 +201,7 @@ export class Rig {
   }
 
   /** Sends the server's greeting, which is a cluster node's if it has a slot. */
-  greet(low = 4, high = this.maxVersion, slot?: number): void {
+  greet(low = 4, high = 5, slot?: number): void {
     const place = slot === undefined ? [0, 255] : [1, slot];
     this.greeting = Buffer.concat([GREETING_MAGIC, Buffer.of(low, high, ...place), this.nonce]);
     this.feed(this.greeting);

@@ -21,7 +21,7 @@ FIRST, SECOND = bytes(range(16)), bytes(range(16, 32))
 def id_after(rig: Rig, nonce: bytes) -> int:
     """Connect to a leader whose greeting has this nonce, and return the hello's client id."""
     rig.until_connecting()
-    rig.greet(high=5, mode=c.MODE_CLUSTER, slot=0, nonce=nonce)
+    rig.greet(mode=c.MODE_CLUSTER, slot=0, nonce=nonce)
     rig.welcome(role=c.ROLE_LEADER, keepalive_s=2, leader=str(A).encode())
     return rig.hello["client_id"]
 

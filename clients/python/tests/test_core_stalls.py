@@ -160,7 +160,7 @@ def test_the_answer_to_a_ping_outlasts_a_stall() -> None:
 def test_a_scout_outlasts_a_stall() -> None:
     """REQ-HOST-STALL"""
     rig = Rig(endpoints=(A, B)).open()
-    rig.greet(high=5, mode=c.MODE_CLUSTER, slot=0)
+    rig.greet(mode=c.MODE_CLUSTER, slot=0)
     rig.welcome(role=c.ROLE_LEADER, keepalive_s=2, leader=str(A).encode())
     rig.at(3)
     stall(rig, 2)

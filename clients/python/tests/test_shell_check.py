@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 import ticketing.sync
 from scripted import welcome
-from server_side import encode_reply
+from server_side import decode_request, encode_reply
 from shell import COMMAND, environment, finish
 from ticketing._cli import check as check_module
 from ticketing._cli import connection as connection_module
@@ -205,12 +205,13 @@ def test_paused_grants_are_detected_on_a_server_without_inspect(check: Check) ->
         welcome(connection)
         connection.sendall(read_frame(connection))  # The reply to a ping is the same frame.
         while frame := read_frame(connection):
-            assert frame[0] == c.OP_ACQUIRE
-            fields = {"request_id": int.from_bytes(frame[3:11])}
-            connection.sendall(encode_reply("timed_out", fields))
+            name, fields = decode_request(frame)
+            fields |= {"code": c.ERROR_UPGRADE_PENDING, "text": b"the upgrade is not complete"}
+            reply = {"inspect": "error", "acquire": "timed_out"}[name]
+            connection.sendall(encode_reply(reply, fields))
 
-    with ScriptedServer(script) as old:
-        code, found = check(old.url)
+    with ScriptedServer(script) as upgrading:
+        code, found = check(upgrading.url)
     assert (code, column(found, "failed_step")) == (69, ["pause"])
 
 

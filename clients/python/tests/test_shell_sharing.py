@@ -15,6 +15,7 @@ from ticketing import ConnectionFailedError, HeldError, Inspection, WaitTimeoutE
 from ticketing._cli.waiting import _holders
 from ticketing._contention.conflicts import find_conflict
 from ticketing._inspection import inspection_of
+from ticketing._wire import constants_gen as c
 from ticketing.errors import caused_by
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
@@ -85,24 +86,30 @@ def test_paused_grants_are_no_conflict() -> None:
             assert "paused grants" in done.stderr
 
 
-def test_an_old_server_disturbs_neither_the_wait_nor_the_exit_code() -> None:
-    def refuse_late(connection: socket.socket) -> None:
-        welcome(connection)
+def test_a_pending_upgrade_disturbs_neither_the_wait_nor_the_exit_code() -> None:
+    def next_request(connection: socket.socket) -> dict[str, Any]:
         name, fields = decode_request(read_frame(connection))
-        connection.settimeout(fields["wait_ms"] / 1_000)
-        with pytest.raises(TimeoutError):
-            read_frame(connection)
-        connection.settimeout(None)
         asked.append(name)
-        connection.sendall(encode_reply("timed_out", {"request_id": fields["request_id"]}))
+        return fields
+
+    def refuse_inspect(connection: socket.socket) -> None:
+        error = {"code": c.ERROR_UPGRADE_PENDING, "text": b"the upgrade is not complete"}
+        connection.sendall(encode_reply("error", next_request(connection) | error))
+
+    def script(connection: socket.socket) -> None:
+        welcome(connection)
+        acquire = next_request(connection)
+        refuse_inspect(connection)
+        connection.sendall(encode_reply("timed_out", acquire))
+        refuse_inspect(connection)
         read_frame(connection)
 
     asked: list[str] = []
-    with ScriptedServer(refuse_late) as old:
-        done = finish(old.url, "run", "k", "-w", "400ms", "--", "true")
-    assert (done.returncode, asked) == (75, ["acquire"])
+    with ScriptedServer(script) as upgrading:
+        done = finish(upgrading.url, "run", "k", "-w", "1h", "--", "true")
+    assert (done.returncode, asked) == (75, ["acquire", "inspect", "inspect"])
     assert done.stderr.count("\n") == 1
-    assert "too old to say" in done.stderr
+    assert "until the cluster's upgrade is complete" in done.stderr
 
 
 class _Answers:

@@ -56,10 +56,10 @@ module Ticketing
     # REQ-URL-SPACE REQ-URL-EMPTY
     def test_variables_are_trimmed_and_empty_ones_ignored
       found = settings({ 'TICKETING_URL' => " ticketing://a:1 , b:2\r", 'TICKETING_NAME' => "web\r" })
-      assert_equal [%w[a:1 b:2], "web;ruby/#{VERSION}"], [found.endpoints.map(&:to_s), found.label.bytes_for(5)]
+      assert_equal [%w[a:1 b:2], "web;ruby/#{VERSION}"], [found.endpoints.map(&:to_s), found.label]
       found = settings({ 'TICKETING_URL' => '', 'TICKETING_NAME' => '', 'TICKETING_SECRET_FILE' => ' ' })
       assert_equal ['127.0.0.1:5225'], found.endpoints.map(&:to_s)
-      assert_includes found.label.bytes_for(5), ":#{Process.pid};"
+      assert_includes found.label, ":#{Process.pid};"
     end
 
     def test_only_an_ipv6_address_is_told_to_use_brackets

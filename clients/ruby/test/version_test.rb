@@ -3,7 +3,7 @@
 require_relative 'rig'
 
 module Ticketing
-  # Tests what the core does with each protocol version.
+  # Tests the protocol version, and its limits, labels and `inspect`.
   class VersionTest < Minitest::Test
     include Rig
 
@@ -32,31 +32,23 @@ module Ticketing
       sent.map { |name, values| "#{name} #{values[:request_id]}" }.join(', ')
     end
 
-    def test_the_hello_has_the_highest_common_version
-      { 4 => [4, 'test___'], 5 => [5, 'test é'.b], 6 => [5, 'test é'.b] }.each do |offered, expected|
+    # REQ-VERSION-HIGHEST
+    def test_the_hello_has_the_only_version_of_the_client
+      [5, 6].each do |offered|
         reconnect(offered)
-        assert_equal expected, @hello.values_at(:version, :label)
+        assert_equal [5, 'test é'.b], @hello.values_at(:version, :label)
       end
     end
 
-    def test_calls_that_an_old_server_does_not_support_fail_unsent
-      reconnect(4)
-      [acquire(limit: 3), inspect_key].each do |call, _|
-        assert_instance_of InvalidArgumentError, error_of(call)
-        assert_match(/too old.*version 4.*version 5/, error_of(call).message)
+    # REQ-CONN-VERSION
+    def test_a_server_without_that_version_gets_no_hello
+      [[4, 4], [6, 9]].each do |low, high|
+        start('ticketing://one:1')
+        @core.open(call = Call.new, @now)
+        @core.receive(@core.link.serial, ['TICKET', low, high, 0, 255, 'n' * 16].pack('a6CCCCa16'), @now)
+        assert_empty sent
+        assert_match(/no common version: the server speaks #{low} to #{high}, this client 5\z/, error_of(call).message)
       end
-      acquire
-      assert_equal 'acquire 3', sent_text
-    end
-
-    def test_after_a_downgrade_only_a_sent_acquire_is_cancelled
-      calls = [acquire(limit: 3), inspect_key]
-      acquire('plain')
-      assert_equal 'acquire_limited 1, inspect 2, acquire 3', sent_text
-      calls << acquire('unsent', limit: 2)
-      reconnect(4)
-      assert_equal 'acquire 3, cancel 5', sent_text
-      calls.each { |call, _| assert_instance_of InvalidArgumentError, error_of(call) }
     end
 
     def test_an_inspect_is_resent_until_its_reply_timeout
@@ -110,9 +102,8 @@ module Ticketing
       tail = ";ruby/#{VERSION}"
       { "müller café\n\u0085\xff😀" => 'müller café___😀', 'é'.b => 'é', 'é'.encode('ISO-8859-1') => 'é',
         "a#{'請' * 30}" => "a#{'請' * ((63 - tail.size) / 3)}" }.each do |name, shown|
-        assert_equal "#{shown}#{tail}".b, Label.from_name(name).bytes_for(5)
+        assert_equal "#{shown}#{tail}".b, Label.from_name(name)
       end
-      assert_equal "m_ller_caf__#{tail}", Label.from_name('müller café😀').bytes_for(4)
       ['', "a\tb", "\u009f", "\xff".b, 'é' * 33, :label].each do |label|
         assert_raises(InvalidArgumentError) { Label.explicit(label) }
       end

@@ -15,7 +15,7 @@ pub enum Kind {
     /// The client's secret does not match the server's, or does not permit this operation.
     Auth,
     /// The client or the server rejected an argument, such as a lease that exceeds the server's
-    /// limit, or the server is too old for the call.
+    /// limit, or the call needs a cluster's upgrade to be complete.
     InvalidArgument,
     /// The server has reached one of its limits and did not queue the request. Try again later.
     Overloaded,

@@ -5,7 +5,7 @@ use crate::call::ClientGuard;
 use crate::client::Client;
 use crate::core::arguments::{quoted, AcquireOptions};
 use crate::core::effects::Value;
-use crate::core::labels::Labels;
+use crate::core::labels::make_label;
 use crate::core::requests::{Request, RequestKey, NS_PER_MS};
 use crate::core::{Core, Settings};
 use crate::driver::Driver;
@@ -69,18 +69,18 @@ impl FakeClient {
     }
 
     fn starting_at(next_token: u64) -> Self {
-        let labels = Labels::from_name("fake");
+        let label = make_label("fake");
         let server = FakeServer {
             holders: HashMap::new(),
             next_token,
-            label: labels.text.clone(),
+            label: label.clone(),
         };
         let settings = Settings {
             endpoints: Vec::new(),
             client_id: 0,
             has_random_id: false,
             seed: [0; 16],
-            labels,
+            label,
             secret: Vec::new(),
             secret_source: String::new(),
             fingerprint: None,

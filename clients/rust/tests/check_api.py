@@ -45,13 +45,15 @@ def signatures(crate: Path) -> set[str]:
 
 
 def main() -> int:
-    """Print what is missing, and return 1 if anything is."""
+    """Print what is missing, and return 3 if anything is."""
     released = signatures(Path(sys.argv[1]) / "clients" / "rust")
+    if not any("fn acquire(" in line for line in released):
+        raise SystemExit("rustdoc's pages have changed, so no signature was found")
     missing = released - signatures(CRATE)
     for line in sorted(missing):
-        print(f"changed or removed: {line}")
-    print(f"{len(released - missing)} passed, {len(missing)} failed, 0 skipped")
-    return 1 if missing or not any("fn acquire(" in line for line in released) else 0
+        print(f"break: changed or removed: {line}")
+    print(f"{len(released)} facts checked")
+    return 3 if missing else 0
 
 
 if __name__ == "__main__":

@@ -172,43 +172,33 @@ ticketing_status tk_check_limit(int64_t given, uint16_t *limit, ticketing_error 
     return TICKETING_OK;
 }
 
-static void keep_only_ascii(char *label)
-{
-    for (; *label; label++)
-        if (*label < 0x21 || *label > 0x7E)
-            *label = '_';
-}
-
 /* Validates a label that the program gave in full. */
-ticketing_status tk_check_label(const char *label, struct tk_labels *labels, ticketing_error *error)
+ticketing_status tk_check_label(const char *given, char label[TICKETING_LABEL_BYTES], ticketing_error *error)
 {
-    size_t size = strlen(label);
-    if (size < TICKETING_LABEL_BYTES_MIN || !tk_is_label(label, size))
+    size_t size = strlen(given);
+    if (size < TICKETING_LABEL_BYTES_MIN || !tk_is_label(given, size))
         return REFUSE(error, "the label must be %d to %d bytes of UTF-8 without control characters",
                       TICKETING_LABEL_BYTES_MIN, TICKETING_LABEL_BYTES_MAX);
-    memcpy(labels->text, label, size + 1);
-    keep_only_ascii(memcpy(labels->ascii, label, size + 1));
+    memcpy(label, given, size + 1);
     return TICKETING_OK;
 }
 
-/* Builds the labels from a name, sanitised and truncated to fit, and the language and version. */
-void tk_make_labels(const char *name, struct tk_labels *labels)
+/* Builds the label from a name, sanitised and truncated to fit, and the language and version. */
+void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES])
 {
     static const char tail[] = ";c/" TICKETING_VERSION;
-    const size_t room = sizeof labels->text - sizeof tail;
+    const size_t room = TICKETING_LABEL_BYTES - sizeof tail;
     size_t used = 0;
-    snprintf(labels->ascii, sizeof labels->ascii, "%.*s%s", (int)room, name, tail);
-    keep_only_ascii(labels->ascii);
     while (*name) {
         const char *character = name;
         bool is_kept = tk_is_label_character(tk_next_character(&name, SIZE_MAX));
         size_t size = is_kept ? (size_t)(name - character) : 1;
         if (used + size > room)
             break;
-        memcpy(labels->text + used, is_kept ? character : "_", size);
+        memcpy(label + used, is_kept ? character : "_", size);
         used += size;
     }
-    memcpy(labels->text + used, tail, sizeof tail);
+    memcpy(label + used, tail, sizeof tail);
 }
 
 static bool is_unreserved(char c)

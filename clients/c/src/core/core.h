@@ -26,7 +26,7 @@
  * - A broken connection is no reason to fail it. All pending requests are resent on the next one,
  *   unchanged and in id order. A waiting acquire therefore goes on waiting, in its old place if the
  *   server still remembers its id. Its timeout, if any, still counts from the call. It fails early if
- *   authentication fails, the server reports a bad frame, or the next server is too old for it.
+ *   authentication fails or the server reports a bad frame.
  * - An acquire that is cancelled, or timed out by the client, is settled at once. If it was ever
  *   written, a cancel request follows. That removes the waiter on the server, or releases the ticket
  *   if the grant came first. If the ticket was already TK_CONFIRMING, a release follows instead.
@@ -136,8 +136,8 @@ ticketing_status tk_check_acquire_options(const ticketing_acquire_options *given
 ticketing_status tk_check_secret(const char *secret, ticketing_error *error);
 /* Converts a caller's limit to the one that the protocol writes. */
 ticketing_status tk_check_limit(int64_t given, uint16_t *limit, ticketing_error *error);
-ticketing_status tk_check_label(const char *label, struct tk_labels *labels, ticketing_error *error);
-void tk_make_labels(const char *name, struct tk_labels *labels);
+ticketing_status tk_check_label(const char *given, char label[TICKETING_LABEL_BYTES], ticketing_error *error);
+void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES]);
 void tk_format_reference(uint64_t token, const ticketing_key *key, char *reference);
 ticketing_status tk_parse_reference(const char *reference, uint64_t *token, struct tk_keys **key,
                                     ticketing_error *error);
@@ -331,8 +331,6 @@ const char *tk_read_reply(struct tk_core *core, const struct tk_reply *reply, in
 
 void tk_set_reply_timeout(struct tk_core *core, struct tk_request *request);
 void tk_abort_request(struct tk_core *core, struct tk_request *request, const ticketing_error *error, int64_t now_ns);
-/* Fails a request if the connection is ready but its protocol version lacks the request. May free it. */
-void tk_fail_if_unsupported(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 void tk_end_overrun(struct tk_core *core, struct tk_request *request, int64_t now_ns);
 ticketing_error tk_wait_timeout_error(const struct tk_request *request);

@@ -62,18 +62,6 @@ void tk_abort_request(struct tk_core *core, struct tk_request *request, const ti
     }
 }
 
-void tk_fail_if_unsupported(struct tk_core *core, struct tk_request *request, int64_t now_ns)
-{
-    bool is_inspect = request->op == TICKETING_OP_INSPECT;
-    if ((!is_inspect && request->op != TICKETING_OP_ACQUIRE_LIMITED) || !tk_is_ready(core) ||
-        core->link.version >= TK_SHARING_VERSION)
-        return;
-    ticketing_error error = tk_error(
-        TICKETING_INVALID_ARGUMENT, "the server is too old: it speaks protocol version %d, and %s needs version %d",
-        core->link.version, is_inspect ? "inspect" : "an acquire with limit or shared", TK_SHARING_VERSION);
-    tk_abort_request(core, request, &error, now_ns);
-}
-
 /* Completes the error for a request without a reply, adding the cause if known. */
 static ticketing_error with_cause(const struct tk_core *core, ticketing_error what)
 {

@@ -34,11 +34,10 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
     if (link->greeting_size < sizeof link->greeting)
         return NULL;
     const uint8_t *versions = link->greeting + TICKETING_GREETING_MAGIC_BYTES;
-    link->version = versions[1] < TICKETING_PROTOCOL_VERSION ? versions[1] : TICKETING_PROTOCOL_VERSION;
-    if (link->version < versions[0] || link->version < TICKETING_PROTOCOL_VERSION_MIN) {
+    if (versions[0] > TICKETING_PROTOCOL_VERSION || versions[1] < TICKETING_PROTOCOL_VERSION) {
         ticketing_error error =
-            tk_error(TICKETING_PROTOCOL, "no common version: the server speaks %d to %d, this client %d to %d",
-                     versions[0], versions[1], TICKETING_PROTOCOL_VERSION_MIN, TICKETING_PROTOCOL_VERSION);
+            tk_error(TICKETING_PROTOCOL, "no common version: the server speaks %d to %d, this client %d", versions[0],
+                     versions[1], TICKETING_PROTOCOL_VERSION);
         tk_link_close_with_error(link, &error, now_ns, event);
         return NULL;
     }
@@ -54,13 +53,12 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
     uint32_t number = ++owner->hellos;
     snprintf(link->secret, sizeof link->secret, "%s", secret_for(link));
     tk_client_nonce(settings->seed, number, link->nonce);
-    const char *label = link->version < TK_SHARING_VERSION ? settings->labels.ascii : settings->labels.text;
-    struct tk_hello hello = {.version = link->version,
+    struct tk_hello hello = {.version = TICKETING_PROTOCOL_VERSION,
                              .client_id = owner->client_id,
                              .connection = number,
                              .nonce = link->nonce,
-                             .label = label,
-                             .label_size = strlen(label)};
+                             .label = settings->label,
+                             .label_size = strlen(settings->label)};
     link->output_size = tk_hello_frame(&hello, link->secret, strlen(link->secret), link->greeting, link->output);
     link->state = TK_LINK_HELLO_SENT;
     tk_alarm_set(link->deadlines, &link->alarm, TK_OWNER_LINK,

@@ -63,18 +63,13 @@ ticketing_status tk_parse_url(const char *url, struct tk_target *target, ticketi
 /* Parses `host:port` or `[v6]:port`. If `default_port` is 0, the port is required. */
 bool tk_parse_address(const char *text, size_t size, uint16_t default_port, struct tk_endpoint *endpoint);
 
-/* A client's label in both forms, because protocol version 4 accepts only ASCII. */
-struct tk_labels {
-    char ascii[TICKETING_LABEL_BYTES], text[TICKETING_LABEL_BYTES];
-};
-
 /* The core's validated settings. */
 struct tk_settings {
     struct tk_target target;
     uint64_t client_id;
     bool has_random_id; /* the library chose `client_id`, so the first greeting may still change it */
     uint8_t seed[TK_SEED_BYTES];
-    struct tk_labels labels;
+    char label[TICKETING_LABEL_BYTES];
     char *secret, *key_prefix;
     char secret_source[400]; /* where the secret comes from, as an error says it */
     bool has_fingerprint;
@@ -214,7 +209,6 @@ struct tk_link {
     char served_secret[TICKETING_SECRET_BYTES_MAX + 1]; /* of the latest connection that became ready */
     bool falls_back; /* this attempt uses `served_secret`, because the new one was refused */
     bool may_repeat; /* the attempt is made again if the server ends it after a stall of the client */
-    uint8_t version; /* of the latest hello */
     uint8_t greeting[TICKETING_GREETING_BYTES], nonce[TICKETING_CLIENT_NONCE_BYTES];
     size_t greeting_size;
     uint8_t frame[TK_REPLY_BYTES_MAX]; /* buffers an incomplete frame */

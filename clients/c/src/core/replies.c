@@ -149,8 +149,6 @@ static const char *read_error(struct tk_core *core, const struct tk_reply *reply
         *must_disconnect = tk_find_pending(core, reply->id, ANY) != NULL; /* It had no effect and is resent. */
         return *must_disconnect ? NULL : unexpected_reply;
     }
-    if (reply->code == TICKETING_WIRE_ERROR_UPGRADE_PENDING && core->link.version < TK_SHARING_VERSION)
-        return "an unknown error code";
     if (reply->code != TICKETING_WIRE_ERROR_BAD_FRAME && reply->code != TICKETING_WIRE_ERROR_LEASE_TOO_LONG &&
         reply->code != TICKETING_WIRE_ERROR_FORBIDDEN && reply->code != TICKETING_WIRE_ERROR_UPGRADE_PENDING)
         return "a connection error with a request id";

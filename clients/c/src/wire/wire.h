@@ -18,8 +18,7 @@ enum {
     TK_HELLO_BYTES_MAX = TICKETING_HEADER_BYTES + 125,
     TK_SHA256_BYTES = 32,
     TK_SEED_BYTES = 16,
-    TK_SHARING_VERSION = 5, /* the first with limits, inspect and labels in UTF-8 */
-    TK_EXCLUSIVE = 1        /* the limit of a ticket that tolerates no other holder */
+    TK_EXCLUSIVE = 1 /* the limit of a ticket that tolerates no other holder */
 };
 
 /*
@@ -77,7 +76,7 @@ const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection 
  */
 uint32_t tk_next_character(const char **text, size_t size);
 bool tk_is_label_character(uint32_t point);
-/* Whether this is a label of protocol version 5, or empty. */
+/* Whether this is a valid label, or empty. */
 bool tk_is_label(const char *label, size_t size);
 
 /* These functions write a complete frame and return its size. */

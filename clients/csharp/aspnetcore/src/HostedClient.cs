@@ -82,9 +82,9 @@ internal sealed class HostedClient(ITicketingClient client, Telemetry telemetry)
             if (found.HolderCount > 0 && options?.Limit == null && options?.Shared != true)
                 return null;
         }
-        catch (TicketingException tooOld) when (tooOld.Kind == ErrorKind.InvalidArgument)
+        catch (TicketingException refusal) when (refusal.Kind == ErrorKind.InvalidArgument)
         {
-            // The server can't be inspected, but a try still shows whether it answers.
+            // A cluster can't be inspected until its upgrade is complete, but a try still shows whether it answers.
         }
         var once = new AcquireOptions
         {

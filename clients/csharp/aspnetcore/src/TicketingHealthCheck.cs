@@ -33,7 +33,7 @@ internal sealed class TicketingHealthCheck(ITicketingClient client) : IHealthChe
         catch (Exception problem) when (problem is NotSupportedException or NotImplementedException or
                                         TicketingException { Kind: ErrorKind.InvalidArgument or ErrorKind.Auth })
         {
-            return null; // The server or a fake client is too old to say, or the secret may not use this key.
+            return null; // A cluster's upgrade is incomplete, a mock can't inspect, or the secret may not use this key.
         }
     }
 }

@@ -34,8 +34,7 @@ namespace Ticketing.Core
                 request.Frame = Frames.AcquireSet(request.Id, request.WaitMs, request.LeaseMs, request.Keys);
             }
             SetWaitTimeout(request);
-            if (!FailIfUnsupported(request, nowNs))
-                Requests.Issue(request, nowNs);
+            Requests.Issue(request, nowNs);
             return request;
         }
 
@@ -83,23 +82,8 @@ namespace Ticketing.Core
             request.Keys = new[] { key.WithPrefix(Settings.KeyPrefix) };
             request.Frame = Frames.Inspect(request.Id, request.Keys[0]);
             SetReplyTimeout(request);
-            if (!FailIfUnsupported(request, nowNs))
-                Requests.Issue(request, nowNs);
+            Requests.Issue(request, nowNs);
             return request;
-        }
-
-        /// <summary>Fails a request that the connected server would not understand. Returns whether it
-        /// did.</summary>
-        private bool FailIfUnsupported(Request request, long nowNs)
-        {
-            if ((request.Op != OpAcquireLimited && request.Op != OpInspect) || !Link.IsReady ||
-                Link.Version >= Checks.SharingVersion)
-                return false;
-            var what = request.Op == OpInspect ? "InspectAsync" : request.Limit == HolderLimitShared ? "Shared" : "Limit";
-            var text = $"the server at {Link.Endpoint} is too old: it speaks protocol version {Link.Version}, and " +
-                       $"{what} needs version {Checks.SharingVersion}";
-            AbortRequest(request, new Failure(ErrorKind.InvalidArgument, text), nowNs);
-            return true;
         }
 
         /// <summary>Checks that the server responds.</summary>

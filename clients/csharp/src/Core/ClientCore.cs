@@ -264,8 +264,6 @@ namespace Ticketing.Core
             Settle(opening, null, null);
             opening = null;
             Requests.ResendPending(nowNs);
-            foreach (var request in Requests.InOrder())
-                FailIfUnsupported(request, nowNs); // The outbox skips a request that has failed.
             Tickets.RevalidateTickets(nowNs);
         }
 

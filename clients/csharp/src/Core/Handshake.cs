@@ -57,8 +57,8 @@ namespace Ticketing.Core
             var read = new Greeting(received);
             if (!read.SpeaksOurVersion)
             {
-                var text = $"no common version: the server speaks {read.MinVersion} to {read.MaxVersion}, this client " +
-                           $"{ProtocolVersionMin} to {ProtocolVersion}";
+                var text = $"no common version: the server speaks {read.MinVersion} to {read.MaxVersion}, " +
+                           $"this client {ProtocolVersion}";
                 throw new TicketingException(ErrorKind.Protocol, text);
             }
             return Greeting = read;
@@ -67,10 +67,10 @@ namespace Ticketing.Core
         /// <summary>Returns the frame that answers the greeting, with the client's next connection number.</summary>
         internal byte[] HelloFrame(byte[] secret)
         {
-            var (settings, version) = (core.Settings, Greeting!.CommonVersion);
+            var settings = core.Settings;
             var (clientId, number) = core.TakeHelloIdentity(received);
             (Secret, nonce) = (secret, Hello.ClientNonce(settings.Seed, number));
-            return new Hello(version, clientId, number, nonce, settings.Label.For(version)).Frame(secret, received);
+            return new Hello(ProtocolVersion, clientId, number, nonce, settings.Label).Frame(secret, received);
         }
 
         /// <summary>Authenticates the server.</summary>
@@ -105,10 +105,8 @@ namespace Ticketing.Core
         /// <summary>Replies with a hello frame once the server's greeting is complete, and returns whether it is.</summary>
         private bool ReadGreeting(ref ReadOnlyMemory<byte> data, long nowNs)
         {
-            var greeting = handshake.ReadGreeting(ref data);
-            if (greeting == null)
+            if (handshake.ReadGreeting(ref data) == null)
                 return false;
-            Version = greeting.CommonVersion;
             Outbox.Add(handshake.HelloFrame(fallsBack ? servedSecret! : Secret));
             state = LinkState.HelloSent;
             core.Deadlines.Set(Alarm, nowNs + ClientHandshakeTimeoutMs * Time.NsPerMs);

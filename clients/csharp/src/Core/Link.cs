@@ -86,9 +86,6 @@ namespace Ticketing.Core
         /// <summary>The secret for new connections. The driver changes it with the secret file.</summary>
         internal byte[] Secret { get; set; }
 
-        /// <summary>The protocol version of the latest hello.</summary>
-        internal byte Version { get; private set; } = ProtocolVersion;
-
         /// <summary>Whether the server has answered a request on this connection. If it has, and the
         /// connection is later lost, the client reconnects after only a short delay.</summary>
         internal bool HasReplied { get; set; }

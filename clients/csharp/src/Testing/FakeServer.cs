@@ -126,7 +126,7 @@ namespace Ticketing.Testing
 
         private Reply Inspect(LockKey key, List<Request> waiters, long nowNs)
         {
-            var label = Encoding.UTF8.GetString(driver.Settings.Label.For(ProtocolVersion));
+            var label = Encoding.UTF8.GetString(driver.Settings.Label);
             var all = grants.Where(one => one.Value.Keys.Contains(key)).ToArray();
             var oldest = all.Take(InspectHoldersMax).Select(one =>
                 new Holder(one.Key, one.Value.Limit, (uint)((one.Value.EndsNs - nowNs) / Time.NsPerMs), label));

@@ -8,9 +8,6 @@ namespace Ticketing.Wire
     /// <summary>Rejects values that are invalid in the protocol.</summary>
     internal static class Checks
     {
-        /// <summary>The first protocol version with limits, inspection and labels in UTF-8.</summary>
-        internal const int SharingVersion = 5;
-
         /// <summary>Decodes a label, which must be UTF-8 without control characters.</summary>
         internal static string Label(ReadOnlySpan<byte> bytes)
         {

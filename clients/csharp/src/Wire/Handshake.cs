@@ -14,7 +14,7 @@ namespace Ticketing.Wire
             if (data.Length != GreetingBytes || !Begins(data))
                 throw new MalformedException("no greeting from a ticketing server");
             Raw = data;
-            // Validate the mode field only if the server supports one of this client's protocol versions.
+            // Validate the mode field only if the server speaks this client's protocol version.
             if (SpeaksOurVersion && Mode != ModeStandalone && Mode != ModeCluster)
                 throw new MalformedException($"mode {Mode} is unknown");
         }
@@ -25,8 +25,7 @@ namespace Ticketing.Wire
         internal byte Mode => Raw[8];
         internal byte Slot => Raw[9];
         internal ReadOnlySpan<byte> Nonce => Raw.AsSpan(10);
-        internal byte CommonVersion => Math.Min(MaxVersion, (byte)ProtocolVersion);
-        internal bool SpeaksOurVersion => CommonVersion >= MinVersion && CommonVersion >= ProtocolVersionMin;
+        internal bool SpeaksOurVersion => MinVersion <= ProtocolVersion && ProtocolVersion <= MaxVersion;
 
         /// <summary>Returns whether these bytes could be the start of a greeting.</summary>
         internal static bool Begins(ReadOnlySpan<byte> data) =>

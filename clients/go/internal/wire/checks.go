@@ -3,13 +3,9 @@ package wire
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"unicode"
 	"unicode/utf8"
 )
-
-// SharingVersion is the first protocol version with limits, inspect and labels in UTF-8.
-const SharingVersion = 5
 
 // Malformed is the error returned when bytes or values violate the protocol.
 type Malformed struct {
@@ -27,12 +23,8 @@ func malformed(layer, format string, args ...any) *Malformed {
 	return &Malformed{Layer: layer, Why: fmt.Sprintf(format, args...)}
 }
 
-// IsLabelText reports whether text is UTF-8 without control characters or, before SharingVersion,
-// printable ASCII with no spaces.
-func IsLabelText(version byte, text []byte) bool {
-	if version < SharingVersion {
-		return !slices.ContainsFunc(text, func(b byte) bool { return b < 0x21 || b > 0x7E })
-	}
+// IsLabelText reports whether text is UTF-8 without control characters.
+func IsLabelText(text []byte) bool {
 	return utf8.Valid(text) && !bytes.ContainsFunc(text, unicode.IsControl)
 }
 

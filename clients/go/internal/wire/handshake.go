@@ -15,16 +15,13 @@ type Greeting struct {
 	Nonce                              []byte
 }
 
-// Version returns the protocol version for the hello.
-func (g *Greeting) Version() byte { return min(g.MaxVersion, ProtocolVersion) }
-
-// SpeaksOurVersion reports whether the server supports one of this client's protocol versions.
+// SpeaksOurVersion reports whether the server supports this client's protocol version.
 func (g *Greeting) SpeaksOurVersion() bool {
-	return g.Version() >= max(g.MinVersion, ProtocolVersionMin)
+	return g.MinVersion <= ProtocolVersion && ProtocolVersion <= g.MaxVersion
 }
 
-// ParseGreeting parses a complete greeting. It validates the mode only if the server supports one
-// of this client's protocol versions.
+// ParseGreeting parses a complete greeting. It validates the mode only if the server supports this
+// client's protocol version.
 func ParseGreeting(data []byte) (*Greeting, error) {
 	if len(data) != GreetingBytes || !LooksLikeGreeting(data) {
 		return nil, malformed("stream", "no greeting from a ticketing server")

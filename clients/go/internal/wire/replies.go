@@ -144,7 +144,7 @@ func ParseHolders(tail []byte) ([]Holder, error) {
 			return nil, malformed("body", "more than %d holders are listed", InspectHoldersMax)
 		case h.Limit == 0:
 			return nil, malformed("body", "a holder has the limit 0")
-		case len(label) > LabelBytesMax || !IsLabelText(ProtocolVersion, label):
+		case len(label) > LabelBytesMax || !IsLabelText(label):
 			return nil, malformed("body", "a holder's label is not valid")
 		}
 		holders, tail = append(holders, h), tail[fixedBytes+len(label):]

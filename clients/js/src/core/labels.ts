@@ -2,32 +2,23 @@
 
 import { InvalidArgumentError } from "../errors.js";
 import { LABEL_BYTES_MAX, LABEL_BYTES_MIN } from "../wire/constants_gen.js";
-import { isLabelText, isVisible } from "../wire/holders.js";
+import { isLabelText } from "../wire/holders.js";
 import { shown } from "./arguments.js";
 
-/** Both forms of a label. A hello of version 4 allows only printable ASCII without spaces. */
-export interface Labels {
-  readonly text: Uint8Array;
-  readonly ascii: Uint8Array;
-}
-
-/** Builds the labels from the client's name (sanitised and truncated), language and version. */
-export function makeLabels(name: string, version: string): Labels {
+/** Builds the label from the client's name (sanitised and truncated), language and version. */
+export function makeLabel(name: string, version: string): Uint8Array {
   if (typeof name !== "string") {
     throw new InvalidArgumentError(`name must be a string (got ${shown(name)})`);
   }
   const tail = Buffer.from(`;javascript/${version}`);
-  const labelWithout = (unwanted: RegExp) => {
-    const room = new Uint8Array(LABEL_BYTES_MAX - tail.length);
-    // encodeInto writes only whole characters.
-    const { written } = new TextEncoder().encodeInto(name.replace(unwanted, "_"), room);
-    return Buffer.concat([room.subarray(0, written), tail]);
-  };
-  return { text: labelWithout(/[\p{Cc}\p{Cs}]/gu), ascii: labelWithout(/[^\x21-\x7e]/gu) };
+  const room = new Uint8Array(LABEL_BYTES_MAX - tail.length);
+  // encodeInto writes only whole characters.
+  const { written } = new TextEncoder().encodeInto(name.replace(/[\p{Cc}\p{Cs}]/gu, "_"), room);
+  return Buffer.concat([room.subarray(0, written), tail]);
 }
 
 /** Validates a custom client label. Custom labels are intended for tests. */
-export function givenLabels(label: string | Uint8Array): Labels {
+export function givenLabel(label: string | Uint8Array): Uint8Array {
   const bytes = typeof label === "string" && label.isWellFormed() ? Buffer.from(label) : label;
   const fits =
     bytes instanceof Uint8Array &&
@@ -40,6 +31,5 @@ export function givenLabels(label: string | Uint8Array): Labels {
         " bytes of UTF-8 without control characters",
     );
   }
-  const ascii = Uint8Array.from(bytes, (byte) => (isVisible(byte) ? byte : "_".charCodeAt(0)));
-  return { text: Uint8Array.from(bytes), ascii };
+  return Uint8Array.from(bytes);
 }

@@ -13,7 +13,6 @@ import {
   NONCE_CONTEXT,
   OP_HELLO,
   PROTOCOL_VERSION,
-  PROTOCOL_VERSION_MIN,
 } from "./constants_gen.js";
 import { Malformed } from "./frames.js";
 
@@ -26,19 +25,14 @@ export interface Greeting {
   readonly slot: number;
 }
 
-/** Returns the protocol version for the hello. */
-export function helloVersion(greeting: Greeting): number {
-  return Math.min(greeting.maxVersion, PROTOCOL_VERSION);
-}
-
-/** Whether the server supports one of this client's protocol versions. */
-export function speaksOurVersion(greeting: Greeting): boolean {
-  return helloVersion(greeting) >= Math.max(greeting.minVersion, PROTOCOL_VERSION_MIN);
+/** Whether the server supports this client's protocol version. */
+export function speaksOurVersion({ minVersion, maxVersion }: Greeting): boolean {
+  return minVersion <= PROTOCOL_VERSION && PROTOCOL_VERSION <= maxVersion;
 }
 
 /**
  * Parses a complete greeting, throwing Malformed if it is invalid. The mode field is checked only
- * if the server supports one of our protocol versions.
+ * if the server supports our protocol version.
  */
 export function parseGreeting(raw: Uint8Array): Greeting {
   if (raw.length !== GREETING_BYTES || !looksLikeGreeting(raw)) {

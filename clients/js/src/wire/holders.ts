@@ -5,18 +5,10 @@ import type { Holder } from "../inspection.js";
 import { HOLDER_LIMIT_SHARED, INSPECT_HOLDERS_MAX, LABEL_BYTES_MAX } from "./constants_gen.js";
 import { Malformed } from "./frames.js";
 
-/** The first protocol version with limits, inspect and labels in UTF-8. */
-export const SHARING_VERSION = 5;
-
 /** The size of an entry without its label. The last of these bytes is the label's length. */
 const FIXED_BYTES = 15;
 
-/** Whether a byte is printable ASCII other than a space, as labels of version 4 must be. */
-export function isVisible(byte: number): boolean {
-  return byte >= 0x21 && byte <= 0x7e;
-}
-
-/** Whether version 5 allows these bytes in a label. */
+/** Whether a label may consist of these bytes. */
 export function isLabelText(bytes: Uint8Array): boolean {
   return isUtf8(bytes) && !/\p{Cc}/u.test(Buffer.from(bytes).toString());
 }

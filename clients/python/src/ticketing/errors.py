@@ -68,7 +68,10 @@ class AuthError(TicketingError):
 
 
 class InvalidArgumentError(TicketingError, ValueError):
-    """An argument is invalid, the lease is too long for the server, or the server is too old."""
+    """An argument is invalid, or the server refuses the call.
+
+    It refuses a lease that is too long, and limits and `inspect` while its table version is 1.
+    """
 
     kind: ClassVar[str] = "invalid_argument"
 

@@ -43,7 +43,7 @@ module Ticketing
   end
 
   # An argument is invalid. Either the client rejected it before sending anything, or it exceeds a
-  # server limit, or the server is too old for the call.
+  # server limit, or the call needs a cluster's upgrade to be complete.
   class InvalidArgumentError < Error
   end
 

@@ -1,7 +1,6 @@
 //! Converts between the core's values and the words of lines and answers.
 
 use crate::core::arguments::AcquireOptions;
-use crate::core::labels::Labels;
 use crate::core::rounds::Attempt;
 use crate::core::tickets::State;
 use crate::core::urls::Endpoint;
@@ -53,7 +52,7 @@ pub(crate) fn settings(words: &[&str]) -> Settings {
         client_id: 42,
         has_random_id: false,
         seed: [b'x'; 16],
-        labels: Labels::explicit("lockstep".into()).expect("a valid label"),
+        label: "lockstep".into(),
         secret: b"secret".to_vec(),
         secret_source: String::new(),
         fingerprint: None,

@@ -103,7 +103,6 @@ impl Core {
         let key = self.requests.insert(request);
         self.set_wait_timeout(key);
         self.issue(key, now_ns);
-        self.fail_unsupported(key, now_ns);
         Ok(key)
     }
 
@@ -176,7 +175,6 @@ impl Core {
         let key = self.requests.insert(request);
         self.set_reply_timeout(key);
         self.issue(key, now_ns);
-        self.fail_unsupported(key, now_ns);
         Ok(key)
     }
 

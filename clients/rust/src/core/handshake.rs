@@ -11,8 +11,8 @@ use super::{ProtocolError, Settings};
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
     error, CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES,
-    GREETING_BYTES, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, REPLY_ERROR, REPLY_LEADER, REPLY_PING,
-    REPLY_WELCOME, ROLE_FOLLOWER, ROLE_LEADER, ROLE_UNKNOWN,
+    GREETING_BYTES, PROTOCOL_VERSION, REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME,
+    ROLE_FOLLOWER, ROLE_LEADER, ROLE_UNKNOWN,
 };
 use crate::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
 use crate::wire::replies::{check_error_code, check_welcome, frame_size, Reply};
@@ -57,7 +57,6 @@ impl Identity {
 pub(super) struct Handshake {
     received: Vec<u8>,
     pub(super) greeting: Option<Greeting>,
-    version: u8,
     nonce: [u8; 16],
     /// The secret that the hello was made with.
     pub(super) secret: Vec<u8>,
@@ -84,16 +83,15 @@ impl Handshake {
             return Ok(None);
         }
         let greeting = Greeting::parse(&self.received).map_err(ProtocolError::from)?;
-        let Some(version) = greeting.common_version() else {
+        if !greeting.speaks_our_version() {
             let text = format!(
-                "no common version: the server speaks {} to {}, this client {PROTOCOL_VERSION_MIN} to \
-                 {PROTOCOL_VERSION}",
+                "no common version: the server speaks {} to {}, this client {PROTOCOL_VERSION}",
                 greeting.min_version(),
                 greeting.max_version()
             );
             return Err(Error::new(Kind::Protocol, text));
-        };
-        (self.greeting, self.version) = (Some(greeting), version);
+        }
+        self.greeting = Some(greeting);
         Ok(self.greeting)
     }
 
@@ -108,11 +106,11 @@ impl Handshake {
         self.nonce = client_nonce(&settings.seed, u64::from(identity.hellos));
         self.secret = secret;
         let hello = Hello {
-            version: self.version,
+            version: PROTOCOL_VERSION,
             client_id: identity.client_id,
             connection: identity.hellos,
             client_nonce: &self.nonce,
-            label: settings.labels.for_version(self.version),
+            label: settings.label.as_bytes(),
         };
         hello.frame(&self.secret, &self.received)
     }
@@ -187,7 +185,6 @@ impl LinkContext<'_> {
             .handshake
             .hello(self.settings, secret.clone(), &mut link.identity);
         link.outgoing.push(OutItem::Frame(hello));
-        link.version = link.handshake.version;
         link.state = LinkState::HelloSent;
         self.set_link_deadline(now_ns + i64::from(CLIENT_HANDSHAKE_TIMEOUT_MS) * NS_PER_MS);
         Ok(None)

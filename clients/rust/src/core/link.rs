@@ -79,8 +79,6 @@ pub(crate) struct Link {
     /// The latest serial number, which may be a scout's.
     last_serial: u64,
     pub(super) identity: Identity,
-    /// The protocol version in the latest hello.
-    pub(super) version: u8,
     /// The bytes of a partially received frame.
     pub(super) partial_frame: Vec<u8>,
     pub(super) handshake: Handshake,
@@ -113,7 +111,6 @@ impl Link {
             serial: 0,
             last_serial: 0,
             identity: Identity::default(),
-            version: 0,
             partial_frame: Vec::new(),
             handshake: Handshake::default(),
             welcome: Welcomed::default(),

@@ -88,11 +88,9 @@ mod tests;
 
 use crate::errors::{Error, Kind};
 use crate::events::Event;
-use crate::wire::constants_gen::PROTOCOL_VERSION;
 use arguments::AcquireOptions;
 use deadlines::{Alarm, Deadlines, Owner};
 use effects::{Call, Effect, Value};
-use labels::Labels;
 use link::{Link, LinkContext, LinkEvent};
 use requests::{Request, RequestKey};
 use slab::Slab;
@@ -112,7 +110,7 @@ pub(crate) struct Settings {
     /// Whether the library chose `client_id`.
     pub(crate) has_random_id: bool,
     pub(crate) seed: [u8; 16],
-    pub(crate) labels: Labels,
+    pub(crate) label: String,
     pub(crate) secret: Vec<u8>,
     /// Where the secret comes from, as an error says it.
     pub(crate) secret_source: String,
@@ -276,7 +274,6 @@ impl Core {
     /// requests.
     pub(crate) fn pretend_ready(&mut self) {
         self.link.state = link::LinkState::Ready;
-        self.link.version = PROTOCOL_VERSION;
     }
 
     /// Records that the host of a `Connect` effect is a name.

@@ -42,9 +42,6 @@ impl Core {
         let opening = self.opening.take();
         self.settle_call(opening, Ok(()));
         self.resend_pending(now_ns);
-        for key in self.in_order() {
-            self.fail_unsupported(key, now_ns);
-        }
         self.revalidate_tickets(now_ns);
     }
 

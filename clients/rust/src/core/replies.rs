@@ -14,7 +14,6 @@ use crate::wire::constants_gen::{
     WAIT_MS_TRY,
 };
 use crate::wire::replies::{check_drop_reason, parse_holders, Reply};
-use crate::wire::SHARING_VERSION;
 use std::time::Duration;
 use tracing::Level;
 
@@ -161,8 +160,7 @@ impl Core {
                 return Ok(true); // It had no effect and is resent.
             }
             ERROR_BAD_FRAME => Kind::Protocol,
-            ERROR_LEASE_TOO_LONG => Kind::InvalidArgument,
-            ERROR_UPGRADE_PENDING if self.link.version >= SHARING_VERSION => Kind::InvalidArgument,
+            ERROR_LEASE_TOO_LONG | ERROR_UPGRADE_PENDING => Kind::InvalidArgument,
             ERROR_FORBIDDEN => Kind::Auth,
             code => {
                 let name = error(code).map_or("", |row| row.0);

@@ -3,7 +3,7 @@
 use super::constants_gen::{
     CLIENT_MAC_BYTES, CLIENT_NONCE_BYTES, GREETING_BYTES, GREETING_MAGIC, MAC_CONTEXT_CLIENT,
     MAC_CONTEXT_SERVER, MODE_CLUSTER, MODE_STANDALONE, NONCE_CONTEXT, OP_HELLO, PROOF_BYTES,
-    PROTOCOL_VERSION, PROTOCOL_VERSION_MIN,
+    PROTOCOL_VERSION,
 };
 use super::requests::begin;
 use super::{malformed, Malformed};
@@ -18,8 +18,8 @@ pub struct Greeting {
 }
 
 impl Greeting {
-    /// Parses a complete greeting. The mode is checked only if the server and this client have a
-    /// protocol version in common.
+    /// Parses a complete greeting. The mode is checked only if the server supports this client's
+    /// protocol version.
     pub fn parse(data: &[u8]) -> Result<Self, Malformed> {
         let raw: [u8; GREETING_BYTES] = data
             .try_into()
@@ -28,7 +28,7 @@ impl Greeting {
             return Err(malformed("body", "no greeting from a ticketing server"));
         }
         let greeting = Self { raw };
-        if greeting.common_version().is_some()
+        if greeting.speaks_our_version()
             && ![MODE_STANDALONE, MODE_CLUSTER].contains(&greeting.mode())
         {
             return Err(malformed(
@@ -71,11 +71,10 @@ impl Greeting {
         &self.raw[10..]
     }
 
-    /// Returns the highest protocol version that both the server and this client support.
+    /// Returns whether the server supports this client's protocol version.
     #[must_use]
-    pub fn common_version(&self) -> Option<u8> {
-        let version = self.max_version().min(PROTOCOL_VERSION);
-        (version >= self.min_version().max(PROTOCOL_VERSION_MIN)).then_some(version)
+    pub fn speaks_our_version(&self) -> bool {
+        (self.min_version()..=self.max_version()).contains(&PROTOCOL_VERSION)
     }
 }
 

@@ -27,20 +27,8 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
-/// The first protocol version that has limits, `inspect` and labels in UTF-8.
-pub const SHARING_VERSION: u8 = 5;
-
-/// Returns whether a label may have these characters in the given protocol version.
-#[must_use]
-pub fn is_label(text: &[u8], version: u8) -> bool {
-    if version < SHARING_VERSION {
-        return text.iter().all(u8::is_ascii_graphic);
-    }
-    label_text(text).is_some()
-}
-
 /// Returns the text if it is valid UTF-8 without control characters.
-fn label_text(label: &[u8]) -> Option<&str> {
+pub(crate) fn label_text(label: &[u8]) -> Option<&str> {
     std::str::from_utf8(label)
         .ok()
         .filter(|text| !text.contains(char::is_control))

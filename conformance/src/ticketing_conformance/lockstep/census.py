@@ -20,7 +20,7 @@ _OUTCOMES = {
     "extend": "ok lost not_held auth connection",
     "hand_over": "reference lost not_held",
     "adopt": "ticket not_held",
-    "inspect": "ok connection invalid_argument",
+    "inspect": "ok connection",
     "ping": "ok connection",
 }
 _EVENTS = "granted timed_out released extended connected disconnected"

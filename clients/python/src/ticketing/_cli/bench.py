@@ -123,7 +123,7 @@ class _Bench:
 async def _prefix(client: ticketing.Client, name: str) -> bytes:
     """Return the prefix that the client's secret is restricted to, which may be empty."""
     try:
-        with suppress(InvalidArgumentError):  # A server without `inspect` has no prefixes.
+        with suppress(InvalidArgumentError):  # The cluster's upgrade is not complete.
             await client.inspect(name)
     except AuthError as refusal:
         for prefix in prefixes_in(refusal):

@@ -55,7 +55,7 @@ def explain_or_retry(
     if found is None:
         say(
             f"{what}: either another client is ahead, or the server has paused grants after a"
-            " start or restore; it is too old to say which"
+            " start or restore; it can't say which until the cluster's upgrade is complete"
         )
     elif not request.quiet:
         say(f"{what}: {_holders(found) or 'another client is ahead'}")

@@ -24,8 +24,8 @@ def find_conflict(
 ) -> Ticket | dict[Key, Inspection] | None:
     """Return who was in the way of a failed acquire, or a ticket if nobody is any longer.
 
-    `limit` is None for a reader. Return None if the server is too old to tell. Raise
-    ConnectionFailedError if no server can grant the keys.
+    `limit` is None for a reader. Return None if the cluster can't tell, because its table version
+    is still 1. Raise ConnectionFailedError if no server can grant the keys.
     """
     if error.__cause__ is not None:
         raise ConnectionFailedError(f"{error}: {error.__cause__}") from error

@@ -37,7 +37,7 @@ def is_control(char: str) -> bool:
 
 
 def decode_label(label: bytes) -> str:
-    """Return a label of version 5, or an empty one, as text. Raise Malformed if it is invalid."""
+    """Return a label, which may be empty, as text. Raise Malformed if it is invalid."""
     try:
         text = label.decode()
     except UnicodeDecodeError:

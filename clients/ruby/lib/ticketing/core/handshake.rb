@@ -59,9 +59,8 @@ module Ticketing
       client_id, number = identity.for_hello(@received)
       @secret = secret
       @nonce = Wire::Handshake.client_nonce(@settings.seed, number)
-      version = @greeting.common_version
-      fields = Wire::Handshake.identity(version, client_id, number, @nonce)
-      Wire::Handshake.hello(secret, @received, fields, @settings.label.bytes_for(version))
+      fields = Wire::Handshake.identity(PROTOCOL_VERSION, client_id, number, @nonce)
+      Wire::Handshake.hello(secret, @received, fields, @settings.label)
     end
 
     # Returns a Welcome. Raises AuthError if the server can't be trusted, or Malformed if a field is
@@ -93,7 +92,7 @@ module Ticketing
       return greeting if greeting.common_version?
 
       raise ProtocolError, "no common version: the server speaks #{greeting.min_version} to #{greeting.max_version}, " \
-                           "this client #{PROTOCOL_VERSION_MIN} to #{PROTOCOL_VERSION}"
+                           "this client #{PROTOCOL_VERSION}"
     end
 
     def explain_secret(text)

@@ -65,11 +65,6 @@ module Ticketing
       @state == :resolving && @endpoint.host == host
     end
 
-    # The protocol version of the connection, if it is ready.
-    def version
-      @handshake.greeting.common_version
-    end
-
     # Starts trying the endpoints, unless the client is already connecting or connected.
     def start(now_ns)
       return unless @state == :idle

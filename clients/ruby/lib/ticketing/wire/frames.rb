@@ -5,9 +5,6 @@ module Ticketing
   module Wire
     include Constants
 
-    # The first protocol version with limits, inspection and labels in UTF-8.
-    SHARING_VERSION = 5
-
     # Raised for bytes that violate the protocol.
     class Malformed < StandardError; end
 

@@ -17,6 +17,19 @@ fn a_round_goes_over_the_endpoints_and_names_each_error() {
     assert!(rig.closed);
 }
 
+/// REQ-CONN-VERSION
+#[test]
+fn a_server_without_version_5_gets_no_hello() {
+    for (low, high) in [(3, 4), (6, 7)] {
+        let mut rig = Rig::new(vec![host("a")]);
+        rig.receive(&[&b"TICKET"[..], &[low, high, 0, 0xff], &[7; 16]].concat());
+        assert!(rig.written().is_empty());
+        let error = rig.failed_open();
+        let end = format!("no common version: the server speaks {low} to {high}, this client 5");
+        assert!(error.text().ends_with(&end), "{error}");
+    }
+}
+
 #[test]
 fn a_cancelled_open_logs_the_failures_so_far() {
     for (failures, expected) in [
@@ -65,7 +78,7 @@ fn a_silent_server_is_pinged_and_then_disconnected() {
 impl Rig {
     /// Makes the current server reject the secret.
     fn refuse_secret(&mut self) {
-        self.receive(&[&b"TICKET\x04\x04\x00\xff"[..], &[7; 16]].concat());
+        self.receive(&[&b"TICKET\x04\x05\x00\xff"[..], &[7; 16]].concat());
         self.written();
         self.refuse(0, 3);
     }

@@ -7,7 +7,7 @@ fn a_wrong_proof_or_garbage_rules_the_endpoint_out() {
     for garbage in [
         &b"HTTP/1.1 400"[..],
         &[0x15, 3, 3],
-        b"TICKET\x04\x04\x02\xff0123456789abcdef",
+        b"TICKET\x04\x05\x02\xff0123456789abcdef",
     ] {
         let mut rig = Rig::new(vec![host("a")]);
         let serial = rig.serial();

@@ -13,7 +13,7 @@ mod tickets;
 
 use super::arguments::{AcquireOptions, EXCLUSIVE};
 use super::effects::{Call, Effect, Grant, Outcome, Value};
-use super::labels::Labels;
+use super::labels::make_label;
 use super::requests::{NS_PER_MS, NS_PER_S};
 use super::urls::{Endpoint, Target};
 use super::{Command, Core, Settings};
@@ -83,7 +83,7 @@ impl Rig {
             client_id: 42,
             has_random_id: false,
             seed: *b"0123456789abcdef",
-            labels: Labels::from_name("test"),
+            label: make_label("test"),
             secret: SECRET.to_vec(),
             secret_source: "the test".into(),
             fingerprint: None,
@@ -200,11 +200,7 @@ impl Rig {
         if !is_scout {
             let hello = self.written();
             assert!(
-                hello[0].starts_with(&format!(
-                    "hello version={} client_id={}",
-                    self.version.min(5),
-                    self.client_id
-                )),
+                hello[0].starts_with(&format!("hello version=5 client_id={}", self.client_id)),
                 "{hello:?}"
             );
         }
@@ -314,6 +310,11 @@ impl Rig {
             Some(Ok(_)) => panic!("it went well"),
             None => panic!("it is not settled"),
         }
+    }
+
+    fn failed_open(&mut self) -> Error {
+        let (_, outcome) = self.outcomes.pop_front().expect("the end of open");
+        outcome.err().expect("a failure")
     }
 
     /// Creates a test rig whose client holds the key `k`. The ticket's token is 9, and the acquire

@@ -1,7 +1,7 @@
 //! The scripted server's side of the frames: it reads requests and writes replies.
 
 use crate::wire::constants_gen::*;
-use crate::wire::is_label;
+use crate::wire::label_text;
 
 /// A frame's name, its op, and the name and size of each integer that its body begins with.
 type Layout = (&'static str, u8, &'static [(&'static str, usize)]);
@@ -77,7 +77,7 @@ pub(super) fn describe_request(frame: &[u8]) -> String {
     match op {
         OP_HELLO => {
             let label = &rest[CLIENT_NONCE_BYTES + CLIENT_MAC_BYTES..];
-            assert!(is_label(label, frame[HEADER_BYTES]), "{text}: {label:?}");
+            assert!(label_text(label).is_some(), "{text}: {label:?}");
         }
         OP_ACQUIRE_SET => check_keys(rest),
         OP_PING => {}

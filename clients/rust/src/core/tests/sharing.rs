@@ -1,29 +1,9 @@
-//! Tests for limits, `inspect`, labels and the choice of a protocol version.
+//! Tests for limits, `inspect` and labels.
 
 use super::*;
-use crate::core::labels::decode_name;
+use crate::core::labels::{check_label, decode_name};
 use crate::wire::constants_gen::{ERROR_FORBIDDEN, ERROR_UPGRADE_PENDING, HOLDER_LIMIT_SHARED};
 use std::time::Duration;
-
-impl Rig {
-    fn reconnect_to(&mut self, version: u8) {
-        self.version = version;
-        self.lose_connection();
-        self.pass(100);
-        self.welcome(0, b"");
-    }
-
-    fn expect_too_old(&mut self, call: &Call) {
-        let error = self.failed(call);
-        assert_eq!(error.kind(), Kind::InvalidArgument);
-        assert!(
-            ["too old", "version 4", "version 5"]
-                .iter()
-                .all(|part| error.text().contains(part)),
-            "{error}"
-        );
-    }
-}
 
 #[test]
 fn a_limit_chooses_the_frame_and_survives_a_reconnect() {
@@ -40,60 +20,10 @@ fn a_limit_chooses_the_frame_and_survives_a_reconnect() {
         "inspect request_id=4 team/k",
     ];
     assert_eq!(rig.written(), frames);
-    rig.reconnect_to(6);
-    assert_eq!(rig.written(), frames);
-}
-
-#[test]
-fn unsupported_calls_are_not_sent_but_consume_request_ids() {
-    let mut rig = Rig::ready();
-    rig.reconnect_to(4);
-    for call in [
-        rig.share("k", 2),
-        rig.share("k", HOLDER_LIMIT_SHARED),
-        rig.inspect("k"),
-    ] {
-        rig.expect_too_old(&call);
-    }
-    rig.expect_nothing_kept();
-    rig.share("k", 1);
-    assert_eq!(
-        rig.written(),
-        ["acquire request_id=4 wait_ms=4294967295 lease_ms=60000 k"]
-    );
-}
-
-#[test]
-fn a_reconnect_to_an_old_server_cancels_only_what_was_written() {
-    let mut rig = Rig::ready();
-    let (written, inspect) = (rig.share("a", 2), rig.inspect("a"));
-    rig.written();
-    let unwritten = rig.share("b", 2);
-    let ping = rig.start(Command::Ping).0;
-    rig.reconnect_to(4);
-    for call in [written, inspect, unwritten] {
-        rig.expect_too_old(&call);
-    }
-    assert_eq!(
-        rig.written(),
-        ["ping echo=4", "cancel request_id=5 acquire_id=1 a"]
-    );
-    rig.reply("ping", &[("echo", 4)]);
-    rig.reply("cancelled", &[("request_id", 5)]);
-    assert!(matches!(rig.outcome(&ping), Some(Ok(_))));
-    rig.expect_nothing_kept();
-}
-
-#[test]
-fn a_call_made_between_connections_waits_for_the_next_version() {
-    let mut rig = Rig::ready();
-    rig.reconnect_to(4);
-    rig.lose_connection();
-    rig.inspect("k");
-    rig.pass(200);
-    rig.version = 5;
+    rig.version = 6;
+    rig.redial();
     rig.welcome(0, b"");
-    assert_eq!(rig.written(), ["inspect request_id=1 k"]);
+    assert_eq!(rig.written(), frames);
 }
 
 #[test]
@@ -252,27 +182,14 @@ fn the_own_key_warning_counts_every_ticket_of_a_key() {
 }
 
 #[test]
-fn a_label_is_fitted_to_the_version() {
-    let both = |labels: Labels| {
-        [4, 5].map(|version| String::from_utf8(labels.for_version(version).into()).unwrap())
-    };
+fn a_label_is_sanitised_and_truncated() {
     let tail = concat!(";rust/", env!("CARGO_PKG_VERSION"));
-    let named = |names: [&str; 2]| names.map(|name| format!("{name}{tail}"));
-    assert_eq!(
-        both(Labels::from_name("é b\n\u{85}")),
-        named(["__b__", "é b__"])
-    );
+    assert_eq!(make_label("é b\n\u{85}"), format!("é b__{tail}"));
     let room = 64 - tail.len();
-    assert_eq!(
-        both(Labels::from_name(&"請".repeat(70))),
-        named([&"_".repeat(room), &"請".repeat(room / 3)])
-    );
-    assert_eq!(
-        both(Labels::explicit("é b".into()).expect("a label")),
-        ["___b", "é b"]
-    );
+    assert_eq!(make_label(&"請".repeat(70)), "請".repeat(room / 3) + tail);
+    assert!(check_label("é b").is_ok());
     for wrong in ["", "a\tb", "\u{7f}", "\u{9f}", &"é".repeat(33)] {
-        assert!(Labels::explicit(wrong.into()).is_err(), "{wrong:?}");
+        assert!(check_label(wrong).is_err(), "{wrong:?}");
     }
     assert_eq!(decode_name(b"a\xe8\xab-\xff\xef\xbf\xbd"), "a_-_\u{fffd}");
 }

@@ -34,7 +34,7 @@ public final class ClientBuilder {
     private String url;
     private byte[] secret;
     private String name;
-    private Labels labels;
+    private byte[] label;
     private byte[] keyPrefix = {};
     private AcquireOptions defaults = new AcquireOptions();
     private SSLContext tlsContext;
@@ -340,7 +340,7 @@ public final class ClientBuilder {
      * @return this builder
      */
     public ClientBuilder label(String label) {
-        labels = Labels.given(label);
+        this.label = Labels.given(label);
         return this;
     }
 
@@ -452,7 +452,7 @@ public final class ClientBuilder {
                 clientId != null ? clientId : random.nextLong(),
                 clientId == null,
                 seed != null ? seed : drawn,
-                labels != null ? labels : Labels.of(nameOrDefault(), VERSION),
+                label != null ? label : Labels.of(nameOrDefault(), VERSION),
                 secret != null
                         ? "the option secret(), not from TICKETING_SECRET or a file"
                         : environment.secretSource(),

@@ -64,25 +64,22 @@ final class Handshake {
         return greeting;
     }
 
-    /** Returns the failure for a server that supports none of this client's protocol versions. */
+    /** Returns the failure for a server that doesn't speak this client's protocol version. */
     Failure noCommonVersion() {
         return new Failure(
                 Kind.PROTOCOL,
                 String.format(
-                        "no common version: the server speaks %d to %d, this client %d to %d",
-                        greeting.minVersion(),
-                        greeting.maxVersion(),
-                        PROTOCOL_VERSION_MIN,
-                        PROTOCOL_VERSION));
+                        "no common version: the server speaks %d to %d, this client %d",
+                        greeting.minVersion(), greeting.maxVersion(), PROTOCOL_VERSION));
     }
 
     byte[] hello() {
         Settings settings = core.settings;
-        int version = greeting.commonVersion();
         Identity.Sender sender = core.identity.nextHello(greeting);
         nonce = Proofs.clientNonce(settings.seed(), sender.connection());
-        byte[] identity = Proofs.identity(version, sender.clientId(), sender.connection(), nonce);
-        return Proofs.hello(secret, received, identity, settings.labels().forVersion(version));
+        byte[] identity =
+                Proofs.identity(PROTOCOL_VERSION, sender.clientId(), sender.connection(), nonce);
+        return Proofs.hello(secret, received, identity, settings.label());
     }
 
     /** Returns the failure for an error that the server sent instead of its welcome. */

@@ -73,7 +73,6 @@ final class Requests {
         if (core.link.isReady()) {
             request.queuedNs = nowNs;
             core.outbox.add(request);
-            core.ending.failIfUnsupported(request, nowNs);
         } else {
             core.link.start(nowNs);
         }

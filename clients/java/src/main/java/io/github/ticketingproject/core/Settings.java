@@ -15,7 +15,7 @@ public record Settings(
         long clientId,
         boolean hasRandomId,
         byte[] seed,
-        Labels labels,
+        byte[] label,
         String secretSource,
         byte[] fingerprint,
         byte[] keyPrefix,

@@ -38,11 +38,6 @@ public record Greeting(int minVersion, int maxVersion, int mode, int slot, byte[
     }
 
     public boolean speaksOurVersion() {
-        return commonVersion() >= Math.max(minVersion, PROTOCOL_VERSION_MIN);
-    }
-
-    /** Returns the version for the hello, if {@link #speaksOurVersion}. */
-    public int commonVersion() {
-        return Math.min(maxVersion, PROTOCOL_VERSION);
+        return minVersion <= PROTOCOL_VERSION && PROTOCOL_VERSION <= maxVersion;
     }
 }

@@ -131,6 +131,12 @@ final class Rig implements Effects {
         reply('E', 0L, (byte) ConstantsGen.ERROR_AUTH_FAILED);
     }
 
+    /** Sends only the greeting on the latest connection attempt. */
+    void greet() {
+        core.connected(serial, SECRET);
+        greet(serial);
+    }
+
     private byte[] greet(long serial) {
         byte mode = (byte) (slot == 255 ? 0 : 1);
         byte[] greeting =

@@ -55,40 +55,31 @@ class SharingTest {
     }
 
     @Test
-    void theHelloHasTheCommonVersionAndItsLabel() {
+    void theHelloHasVersion5EvenIfTheServerIsNewer() {
         assertEquals("5 é t", hello());
-        rig.loseConnection();
-        reconnect(4);
-        assertEquals("4 ___t", hello());
         rig.loseConnection();
         reconnect(9);
         assertEquals("5 é t", hello());
     }
 
     @Test
-    void aNameIsCleanedAndCutBetweenCharacters() {
-        Labels labels = Labels.of("a b\u0085\ud83d\ud83d\ude00", "1");
-        assertEquals("a b__\ud83d\ude00;java/1", new String(labels.unicode(), UTF_8));
-        assertEquals("a_b___;java/1", new String(labels.ascii(), UTF_8));
-        byte[] cut = Labels.of("é".repeat(40), "1").unicode();
-        assertEquals("é".repeat(28) + ";java/1", new String(cut, UTF_8));
+    void aServerWithoutVersion5GetsNoHello() {
+        Rig opening = new Rig("10.0.0.1");
+        opening.maxVersion = 4;
+        opening.greet();
+        assertFalse(opening.core.hasOutput());
+        assertEquals(
+                "no server could be reached: 10.0.0.1:1: no common version: the server speaks"
+                        + " 4 to 4, this client 5",
+                opening.opened.failure.text());
     }
 
     @Test
-    void anOldServerGetsOnlyTheCancelOfWhatWasWritten() {
-        Outcome written = acquire(2, false);
-        Outcome asked = inspect();
-        Outcome exclusive = acquire(null, false);
-        rig.sent();
-        rig.loseConnection();
-        Outcome unwritten = acquire(null, true);
-        reconnect(4);
-        for (Outcome outcome : List.of(written, asked, unwritten, acquire(2, false), inspect())) {
-            assertEquals(Kind.INVALID_ARGUMENT, outcome.failure.kind());
-            assertTrue(outcome.failure.text().contains("too old"));
-        }
-        assertEquals(List.of("A 3 4294967295 30000 k", "C 5 1 k"), rig.sent());
-        assertFalse(exclusive.isSettled);
+    void aNameIsCleanedAndCutBetweenCharacters() {
+        byte[] label = Labels.of("a b\u0085\ud83d\ud83d\ude00", "1");
+        assertEquals("a b__\ud83d\ude00;java/1", new String(label, UTF_8));
+        byte[] cut = Labels.of("é".repeat(40), "1");
+        assertEquals("é".repeat(28) + ";java/1", new String(cut, UTF_8));
     }
 
     @Test

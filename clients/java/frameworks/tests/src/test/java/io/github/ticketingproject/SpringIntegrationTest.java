@@ -213,7 +213,7 @@ class SpringIntegrationTest {
         InvocationHandler old =
                 (proxy, method, arguments) -> {
                     if (method.getName().startsWith("inspect")) {
-                        throw new TicketingException(Kind.INVALID_ARGUMENT, "too old");
+                        throw new TicketingException(Kind.INVALID_ARGUMENT, "upgrade_pending");
                     }
                     if (method.getName().equals("acquireAsync") && isAway.getAndSet(false)) {
                         var timeout = new TicketingException(Kind.TIMEOUT, "no server");

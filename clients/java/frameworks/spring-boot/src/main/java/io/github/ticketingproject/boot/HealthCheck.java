@@ -32,10 +32,10 @@ final class HealthCheck {
         try {
             return Optional.ofNullable(client.inspect(KEY));
         } catch (TicketingException e) {
-            boolean isTooOldToInspect = e.kind() == Kind.INVALID_ARGUMENT;
+            boolean isUpgradePending = e.kind() == Kind.INVALID_ARGUMENT;
             // An application without a key prefix may write its team's prefix into each key.
             boolean isOutsideTeam = e.kind() == Kind.AUTH && !client.hasKeyPrefix();
-            if (isTooOldToInspect || isOutsideTeam) {
+            if (isUpgradePending || isOutsideTeam) {
                 return Optional.empty();
             }
             throw e;

@@ -193,7 +193,7 @@ public final class Acquiring {
             if (e.kind() != Kind.INVALID_ARGUMENT) {
                 throw e;
             }
-            return false; // The server is too old to tell, so only another try can.
+            return false; // A cluster with table version 1 can't tell, but another try can.
         }
         if (seen.holderCount() == 0) {
             checkNotPaused(seen);
