@@ -111,7 +111,7 @@ class Trial:
         """Attack fresh servers, and describe the result. Raise `Failure` if it is bad."""
         with self._serving(mode) as (servers, url), ExitStack() as stack:
             peaks = stack.enter_context(closing(Peaks(servers)))
-            client = ticketing.sync.connect(url, secret="", lease=LEASE_S, auto_extend=True)
+            client = ticketing.sync.connect(url, secret="", lease=LEASE_S)
             ticket = stack.enter_context(client).acquire("quiet")
             target, living = servers[0], list(servers)
             victim = Victim(target.address, ("", 0), b"")

@@ -100,11 +100,11 @@ func TestInvalidArgumentsAreRejected(t *testing.T) {
 
 func TestClientDefaultsApplyUnlessOverridden(t *testing.T) {
 	s, ctx := sharedServer(t), testContext(t)
-	c := s.dial(Lease(20*time.Second), WaitTimeout(time.Millisecond), AutoExtend(true))
+	c := s.dial(Lease(20*time.Second), WaitTimeout(time.Millisecond), AutoExtend(false))
 	ticket, err := c.Acquire(ctx, keyOf(t))
 	must(t, err)
-	if ticket.Lease() != 20*time.Second || !ticket.held.autoExtend {
-		t.Fatalf("got lease %v and autoExtend %t, want 20s and true", ticket.Lease(), ticket.held.autoExtend)
+	if ticket.Lease() != 20*time.Second || ticket.held.autoExtend {
+		t.Fatalf("got lease %v and autoExtend %t, want 20s and false", ticket.Lease(), ticket.held.autoExtend)
 	}
 	_, err = c.Acquire(ctx, keyOf(t))
 	expect(t, err, ErrTimeout)

@@ -22,8 +22,7 @@ func ranLate(seconds string) string {
 // expires after 5.988 s.
 func (r *rig) holdRenewed(leaseMs uint32) *heldTicket {
 	r.t.Helper()
-	renews := true
-	req, c := r.acquire(acquireOptions{lease: &leaseMs, autoExtend: &renews}, "k")
+	req, c := r.acquire(acquireOptions{lease: &leaseMs}, "k")
 	r.sent()
 	r.granted(req.id, 7, 0)
 	return r.succeeded(c).ticket

@@ -129,9 +129,8 @@ func TestExtendsAreSentOneAtATimeAndNeverShortenTheLease(t *testing.T) {
 
 // REQ-LOST-RETRY: a failed extend request is retried a second later.
 func TestFailedRenewalIsRepeated(t *testing.T) {
-	renewed := true
 	r := readyRig(t)
-	req, c := r.acquire(acquireOptions{lease: ptr(uint32(3000)), autoExtend: &renewed}, "k")
+	req, c := r.acquire(acquireOptions{lease: ptr(uint32(3000))}, "k")
 	r.sent()
 	r.granted(req.id, 3, 0)
 	r.succeeded(c)
@@ -447,4 +446,35 @@ func TestConfirmationIsRetriedUntilCancelCloseOrTimeout(t *testing.T) {
 	r.loseConnection()
 	r.pass(59 * time.Second)
 	r.failedWith(c, ErrTimeout)
+}
+
+// REQ-DEFAULT-FIXED
+func TestALeaseIsRenewedUnlessAutoExtendIsOff(t *testing.T) {
+	on, off := ptr(true), ptr(false)
+	for name, c := range map[string]struct {
+		ofClient, ofCall *bool
+		isRenewed        bool
+	}{
+		"unset":                          {nil, nil, true},
+		"off in the call":                {nil, off, false},
+		"off in the client":              {off, nil, false},
+		"off in the client, on for call": {off, on, true},
+	} {
+		r := readyRig(t, func(s *coreSettings) { s.defaults.autoExtend = c.ofClient })
+		options := acquireOptions{lease: ptr(uint32(3000)), autoExtend: c.ofCall}
+		r.acquire(options, "a")
+		_, err := r.core.adopt("8:b", options, newCall(), r.now)
+		must(t, err)
+		r.sent()
+		r.granted(1, 7, 0)
+		r.reply("extended", frameFields{"request_id": uint64(2), "lease_ms": uint64(3000)})
+		r.pass(time.Second)
+		want := 0
+		if c.isRenewed {
+			want = 2
+		}
+		if got := r.sent(); len(got) != want {
+			t.Errorf("%s: sent %v after a third of the lease, want %d renewals", name, got, want)
+		}
+	}
 }

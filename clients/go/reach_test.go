@@ -90,7 +90,7 @@ func TestATicketInADiscardedChannelExpires(t *testing.T) {
 	c := s.dial(Logger(lines.logger()))
 	func() {
 		results := make(chan *Ticket, 1)
-		ticket, err := c.Acquire(ctx, keyOf(t), Lease(3*unit), AutoExtend(true))
+		ticket, err := c.Acquire(ctx, keyOf(t), Lease(3*unit))
 		must(t, err)
 		results <- ticket
 	}()

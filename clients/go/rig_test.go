@@ -274,10 +274,14 @@ func (r *rig) hold(key string, leaseMs uint32, token uint64) *heldTicket {
 	return r.succeeded(c).ticket
 }
 
-func fixed(leaseMs uint32) acquireOptions { return acquireOptions{lease: &leaseMs} }
+func fixed(leaseMs uint32) acquireOptions {
+	return acquireOptions{lease: &leaseMs, autoExtend: ptr(false)}
+}
 
 func waiting(leaseMs, waitMs uint32) acquireOptions {
-	return acquireOptions{lease: &leaseMs, wait: &waitMs}
+	options := fixed(leaseMs)
+	options.wait = &waitMs
+	return options
 }
 
 func (r *rig) release(t *heldTicket) *call {

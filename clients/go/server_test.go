@@ -212,7 +212,7 @@ func receive[T any](t testing.TB, from <-chan T) (value T) {
 func acquireBriefly(t testing.TB, c *Client, key string) *Ticket {
 	t.Helper()
 	for lease := unit / 4; ; lease *= 2 {
-		ticket, err := c.Acquire(testContext(t), key, Lease(lease))
+		ticket, err := c.Acquire(testContext(t), key, Lease(lease), AutoExtend(false))
 		if !errors.Is(err, ErrLost) || lease > patience {
 			must(t, err)
 			return ticket

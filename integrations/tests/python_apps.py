@@ -59,10 +59,10 @@ def edited(code: str, *changes: tuple[str, str]) -> str:
 
 
 def snippet(page: str, language: str = "python", index: int = 0) -> str:
-    """Return a block of a page's code, with a renewed lease of two seconds."""
+    """Return a block of a page's code, with a lease of two seconds."""
     code = blocks(page, language)[index]
     if "lazy=True" in code:
-        return edited(code, ("lazy=True", "lazy=True, lease=2, auto_extend=True"))
+        return edited(code, ("lazy=True", "lazy=True, lease=2"))
     return edited(code, (r"(lease |lock_timeout=)\d+", r"\g<1>2"))
 
 

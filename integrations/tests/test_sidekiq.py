@@ -255,9 +255,10 @@ def test_a_long_job_keeps_its_key_until_a_shutdown_interrupts_it(
     assert ask_redis(variables["REDIS_URL"], "llen", "queue:default") == "1"
 
 
-def test_a_jobs_own_lease_is_not_renewed(variables: dict[str, str]) -> None:
+def test_a_job_can_have_a_fixed_lease(variables: dict[str, str]) -> None:
     code = f"""
-        ReportJob.sidekiq_options ticketing: {{ key: "reports", lease: {TIME_SCALE} }}
+        fixed = {{ key: "reports", lease: {TIME_SCALE}, auto_extend: false }}
+        ReportJob.sidekiq_options ticketing: fixed
         Report.define_singleton_method(:build) {{ |token:| sleep 0.1 until Lock.ticket.lost? }}
         ReportJob.perform_inline
     """

@@ -51,7 +51,7 @@ SUPERVISOR = """
 def test_the_task_runs_once_per_tick(tmp_path: Path) -> None:
     code, count = re.subn(r"(delay=|_S = )(\d+)0\b", r"\1\2", "".join(blocks("celery")[:2]))
     assert count == 3
-    code = edited(code, ("lazy=True", "lazy=True, lease=3, auto_extend=True"))
+    code = edited(code, ("lazy=True", "lazy=True, lease=3"))
     code = code.replace("from celery.schedules import", "from seconds import")
     write_modules(tmp_path, tasks=code, reports=REPORTS, seconds=SECONDS)
     worker, beat, _ = (line.strip() for line in blocks("celery", "sh"))

@@ -325,8 +325,8 @@ def test_the_timeout_of_gunicorn_rolls_back_and_releases(site, account):
     assert account.balance() == NO_DEBIT
 
 
-def test_with_threads_only_a_lease_frees_a_hung_views_key(site, account):
-    lease = (r"\) as ticket", f", lease={6 * TIME_SCALE}) as ticket")
+def test_with_threads_only_a_fixed_lease_frees_a_hung_views_key(site, account):
+    lease = (r"\) as ticket", f", lease={6 * TIME_SCALE}, auto_extend=False) as ticket")
     site.start("django", [lease], [HANGS], f"--threads 2 --timeout {3 * TIME_SCALE:.0f}")
     site.send(PAY)
     site.instance.wait_for("saved")
@@ -388,7 +388,7 @@ def test_a_lock_in_the_generator_outlasts_the_browser(site, account):
 @app.get("/export")
 async def export(locks: Locks):
     async def rows():
-        async with locks.acquire("export", lease={TIME_SCALE}, auto_extend=True):
+        async with locks.acquire("export", lease={TIME_SCALE}):
             while True:
                 yield bytes(2**22)
 

@@ -29,7 +29,7 @@ func holdTicketing(ctx context.Context, endpoints []string, key string, lease ti
 	if err != nil {
 		return nil, err
 	}
-	ticket, err := client.Acquire(ctx, key, ticketing.Lease(lease), ticketing.AutoExtend(true))
+	ticket, err := client.Acquire(ctx, key, ticketing.Lease(lease))
 	if err != nil {
 		return nil, err
 	}

@@ -153,8 +153,7 @@ func (h *herd) hold(key string, onEvent func(ticketing.Event)) *ticketing.Ticket
 	client, err := ticketing.Dial(context.Background(), h.url, ticketing.OnEvent(record), quiet,
 		ticketing.ConnectFor(5*time.Minute))
 	check(err)
-	ticket, err := client.Acquire(context.Background(), key, ticketing.Lease(h.lease),
-		ticketing.AutoExtend(true))
+	ticket, err := client.Acquire(context.Background(), key, ticketing.Lease(h.lease))
 	check(err)
 	return ticket
 }

@@ -12,9 +12,9 @@
  *   ticketing_timeout_ms(), then call ticketing_process(), and collect the completed calls
  *   with ticketing_next_done().
  *
- * The library starts no threads. It pings, renews leases and reconnects only while your program is
- * calling it. To keep renewing a ticket while you make no other calls, run ticketing_run() in a
- * thread or use an event loop.
+ * A ticket is renewed until you release it or close the client, unless its `auto_extend` is 0. The
+ * client starts a thread for that. Without a renewed ticket, it pings and reconnects only while your
+ * program is calling it.
  */
 #ifndef TICKETING_H
 #define TICKETING_H

@@ -134,14 +134,14 @@ class Canceller
 
 /** Options for acquiring a key. Unset fields use the client's defaults. */
 struct AcquireOptions {
-    /** How long the ticket lasts unless it is extended. */
+    /**
+     * How soon the key is free after the program dies or is cut off. With `auto_extend` off, how long
+     * the ticket lasts unless you extend it. Defaults to 30 seconds.
+     */
     std::optional<std::chrono::nanoseconds> lease{};
     /** How long to wait for the key. If zero, the call does not wait. Defaults to ticketing::forever. */
     std::optional<std::chrono::nanoseconds> wait_timeout{};
-    /**
-     * Whether to renew the lease automatically. Leases are renewed only while your program is
-     * inside a library function, such as Client::run().
-     */
+    /** Whether the lease is renewed for as long as the program has the ticket. On by default. */
     std::optional<bool> auto_extend{};
     /** Makes an acquire call throw TICKETING_CANCELLED once it is cancelled. Must outlive the call. */
     const Canceller *canceller = nullptr;

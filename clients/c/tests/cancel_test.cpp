@@ -16,7 +16,7 @@ static AcquireOptions cancellable(const ticketing::Canceller &canceller)
 TEST(another_thread_cancels_an_acquire)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket held = client.acquire("k", lease(1h));
+    Ticket held = client.acquire("k", fixed_lease(1h));
     ticketing::Canceller cancellers[] = {client.canceller(), client.canceller()};
     auto acquire = [&](int at) {
         CHECK(status_of([&] { client.acquire("k", cancellable(cancellers[at])); }) == TICKETING_CANCELLED);
@@ -39,7 +39,7 @@ TEST(another_thread_cancels_an_acquire)
 TEST(a_signal_handler_cancels_an_acquire)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket held = client.acquire("k", lease(1h));
+    Ticket held = client.acquire("k", fixed_lease(1h));
     ticketing::Canceller canceller = client.canceller();
     static const ticketing::Canceller *for_handler;
     for_handler = &canceller;

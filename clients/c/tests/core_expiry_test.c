@@ -4,7 +4,7 @@
 
 #define OFF "(expired): its lease ended, and automatic renewal (auto_extend) is off"
 #define UNCONFIRMED "(expired): no renewal was confirmed in time"
-#define LATE(seconds) ": the client ran at least " seconds " s late, because the program didn't call the library"
+#define LATE(seconds) ": the client ran at least " seconds " s late, because the program was blocked or paused"
 
 static struct tk_call *hold(struct rig *rig, int64_t lease_ms, int auto_extend)
 {
@@ -16,7 +16,7 @@ static struct tk_call *hold(struct rig *rig, int64_t lease_ms, int auto_extend)
     return call;
 }
 
-/* Lets time pass in a program that calls the library often. */
+/* Lets time pass in a program whose client runs often. */
 static void run_for(struct rig *rig, int64_t ms)
 {
     for (; ms > 0; ms -= 10)
@@ -60,7 +60,7 @@ static void a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late(voi
     CHECK(ends_with(&rig, call, OFF));
 }
 
-static void a_program_that_did_not_call_the_library_is_named(void)
+static void a_program_that_was_paused_is_named(void)
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -172,7 +172,7 @@ static void a_grant_that_is_read_too_late_says_so(void)
 int main(void)
 {
     RUN(a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late);
-    RUN(a_program_that_did_not_call_the_library_is_named);
+    RUN(a_program_that_was_paused_is_named);
     RUN(delays_that_are_too_short_alone_add_up);
     RUN(a_silent_server_is_not_blamed_on_the_program);
     RUN(jitter_is_not_blamed_on_the_program);

@@ -47,26 +47,50 @@ static void a_ticket_expires_a_drift_margin_before_its_lease_ends(void)
     rig_end(&rig);
 }
 
-/*
- * REQ-PASSIVE-FIXED REQ-DEFAULT-LEASE: a lease is renewed automatically only if `auto_extend` is
- * set.
- */
-static void a_lease_is_fixed_unless_it_is_extended(void)
+/* Returns whether a ticket is renewed after a third of its lease. -1 leaves `auto_extend` unset. */
+static bool is_renewed(int64_t lease_ms, int of_client, int of_call)
+{
+    struct rig rig;
+    rig_begin(&rig);
+    rig.settings.defaults.auto_extend = of_client;
+    rig_welcome(&rig, 3600);
+    struct tk_call *call = grant(&rig, "k", lease_ms, of_call, 7);
+    uint32_t asked_ms = call->ticket->lease_ms;
+    rig_advance(&rig, asked_ms / 3);
+    const uint8_t *extend = rig_sent(&rig);
+    if (extend) {
+        CHECK(extend[0] == TICKETING_OP_EXTEND && extend_frame_token(extend) == 7);
+        CHECK(extend_frame_lease_ms(extend) == asked_ms);
+    }
+    rig_free(call);
+    rig_end(&rig);
+    return extend != NULL;
+}
+
+/* REQ-DEFAULT-FIXED */
+static void a_lease_is_renewed_unless_auto_extend_is_off(void)
+{
+    CHECK(is_renewed(TICKETING_DEFAULT, -1, -1) && is_renewed(9000, -1, -1) && is_renewed(9000, 0, 1));
+    CHECK(!is_renewed(TICKETING_DEFAULT, -1, 0) && !is_renewed(9000, 0, -1) && !is_renewed(9000, 1, 0));
+}
+
+/* REQ-DEFAULT-LEASE */
+static void a_ticket_without_options_outlasts_36_seconds(void)
 {
     struct rig rig;
     rig_begin(&rig);
     rig_welcome(&rig, 3600);
-    struct tk_call *fixed = grant(&rig, "a", TICKETING_DEFAULT, -1, 1);
-    struct tk_call *renewed = grant(&rig, "b", 9000, 1, 2);
-    rig_advance(&rig, 3100);
-    const uint8_t *extend = rig_sent(&rig);
-    CHECK(extend && extend[0] == TICKETING_OP_EXTEND && extend_frame_token(extend) == 2 &&
-          extend_frame_lease_ms(extend) == 9000);
-    CHECK(rig_sent(&rig) == NULL);
-    rig_reply_extended(&rig, 3, 9000);
-    CHECK(renewed->ticket->expires_ns == rig.now_ns + 8982 * TK_NS_PER_MS);
-    rig_free(fixed);
-    rig_free(renewed);
+    const ticketing_acquire_options defaults = TICKETING_ACQUIRE_OPTIONS;
+    struct tk_call *call = grant(&rig, "k", defaults.lease_ms, defaults.auto_extend, 7);
+    for (uint64_t id = 2; id <= 4; id++) {
+        rig_advance(&rig, 10000);
+        expect_frame(&rig, TICKETING_OP_EXTEND, id);
+        rig_reply_extended(&rig, id, 30000);
+        CHECK(call->ticket->expires_ns == rig.now_ns + 29940 * TK_NS_PER_MS);
+    }
+    rig_advance(&rig, 6000);
+    CHECK(call->ticket->state == TK_HELD);
+    rig_free(call);
     rig_end(&rig);
 }
 
@@ -428,7 +452,8 @@ static void a_long_wait_warning_blames_the_client_only_if_it_already_held_the_ke
 int main(void)
 {
     RUN(a_ticket_expires_a_drift_margin_before_its_lease_ends);
-    RUN(a_lease_is_fixed_unless_it_is_extended);
+    RUN(a_lease_is_renewed_unless_auto_extend_is_off);
+    RUN(a_ticket_without_options_outlasts_36_seconds);
     RUN(closing_marks_tickets_as_lost);
     RUN(a_cancel_request_is_sent_only_if_the_acquire_was_sent);
     RUN(a_reconnect_resends_requests_and_revalidates_tickets);

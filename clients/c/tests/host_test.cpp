@@ -25,7 +25,7 @@ TEST(an_exit_handler_registered_before_the_client_can_release)
             _exit(ticketing_release(ticket->get(), nullptr));
         });
         client = new Client(url);
-        ticket = new Ticket(client->acquire("k", lease(1h)));
+        ticket = new Ticket(client->acquire("k", fixed_lease(1h)));
         std::exit(1);
     }
     int status;
@@ -37,7 +37,7 @@ TEST(an_exit_handler_registered_before_the_client_can_release)
 TEST(closing_releases_after_the_connection_was_dropped)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket ticket = client.acquire("k", lease(1h));
+    Ticket ticket = client.acquire("k", fixed_lease(1h));
     drop_connection(client);
     client.close();
     shared().expect_empty();
@@ -47,7 +47,7 @@ TEST(leaving_a_scope_releases_after_the_connection_was_dropped)
 {
     Client client(shared().url(), shared().patient_options());
     {
-        Ticket ticket = client.acquire("k", lease(1h));
+        Ticket ticket = client.acquire("k", fixed_lease(1h));
         drop_connection(client);
     }
     shared().expect_empty(); // The client is still open, and nobody calls it.
@@ -58,7 +58,7 @@ TEST(leaving_a_scope_releases_if_the_end_of_the_connection_is_behind_a_reply)
     Client client(shared().url(), shared().patient_options());
     ticketing_call *ping;
     {
-        Ticket ticket = client.acquire("k", lease(1h));
+        Ticket ticket = client.acquire("k", fixed_lease(1h));
         CHECK(ticketing_begin_ping(client.get(), &ping, nullptr) == TICKETING_OK);
         pollfd reply = {ticketing_descriptor(client.get()), POLLIN, 0};
         CHECK(poll(&reply, 1, static_cast<int>(patience().count())) == 1);
@@ -81,12 +81,12 @@ TEST(a_block_reports_a_loss_unless_it_throws)
 {
     Client client(shared().url(), shared().patient_options());
     auto outlast = [](Ticket &ticket) { CHECK(ticket.wait_lost(patience())); };
-    CHECK(status_of([&] { client.with_ticket("k", outlast, lease(3 * unit())); }) == TICKETING_LOST);
+    CHECK(status_of([&] { client.with_ticket("k", outlast, fixed_lease(3 * unit())); }) == TICKETING_LOST);
     auto fail = [&](Ticket &ticket) {
         outlast(ticket);
         throw ticketing::Error(TICKETING_HELD, "the body's own");
     };
-    CHECK(status_of([&] { client.with_ticket("k", fail, lease(30 * unit())); }) == TICKETING_HELD);
+    CHECK(status_of([&] { client.with_ticket("k", fail, fixed_lease(30 * unit())); }) == TICKETING_HELD);
     shared().expect_empty();
 }
 
@@ -137,7 +137,7 @@ TEST(a_blocked_hook_delays_no_other_thread)
 TEST(wait_lost_accepts_negative_and_maximum_timeouts)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket ticket = client.acquire("k", lease(1h));
+    Ticket ticket = client.acquire("k", fixed_lease(1h));
     CHECK(!ticket.wait_lost(-1ms));
     CHECK(acquire_briefly(client, "brief").wait_lost(std::chrono::milliseconds::max()));
 }
@@ -145,7 +145,7 @@ TEST(wait_lost_accepts_negative_and_maximum_timeouts)
 TEST(wait_lost_returns_not_held_after_a_release_or_hand_over)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket released = client.acquire("a", lease(1h)), handed = client.acquire("b", lease(1h));
+    Ticket released = client.acquire("a", fixed_lease(1h)), handed = client.acquire("b", fixed_lease(1h));
     ticketing_call *calls[2];
     ticketing_begin_wait_lost(released.get(), &calls[0]);
     ticketing_begin_wait_lost(handed.get(), &calls[1]);
@@ -182,7 +182,7 @@ TEST(descriptors_that_a_forked_child_has_reused_stay_open)
 TEST(cancelled_threads_leave_no_waiter_or_ticket)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket held = client.acquire("k", lease(1h));
+    Ticket held = client.acquire("k", fixed_lease(1h));
     auto acquire = [](void *given) -> void * {
         ticketing_ticket *ticket;
         ticketing_acquire(static_cast<ticketing_client *>(given), "k", nullptr, &ticket, nullptr);
@@ -210,7 +210,7 @@ TEST(cancelled_threads_leave_no_waiter_or_ticket)
 TEST(a_cancelled_thread_still_releases)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket held = client.acquire("k", lease(1h));
+    Ticket held = client.acquire("k", fixed_lease(1h));
     auto release = [](void *given) -> void * {
         pthread_cancel(pthread_self());
         ticketing_release(static_cast<ticketing_ticket *>(given), nullptr);
@@ -227,7 +227,7 @@ TEST(a_hook_can_destroy_a_ticket)
     ticketing::Options options = shared().patient_options();
     options.on_event = [&](const ticketing_event &) { held.reset(); };
     Client client(shared().url(), options);
-    Ticket first = client.acquire("a", lease(1h));
+    Ticket first = client.acquire("a", fixed_lease(1h));
     held = std::move(first);
     client.acquire("b").release();
     CHECK(!held);

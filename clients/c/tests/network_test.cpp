@@ -77,7 +77,7 @@ TEST(a_loss_is_noticed_while_another_thread_resolves)
 {
     addresses = {"127.0.0.1"};
     Client client(named_url(), shared().patient_options());
-    Ticket ticket = client.acquire("k", lease(30 * unit()));
+    Ticket ticket = client.acquire("k", fixed_lease(30 * unit()));
     std::atomic<bool> is_resolving{false}, is_noticed{false};
     while_resolving = [&](auto &) {
         is_resolving = true;
@@ -99,7 +99,7 @@ TEST(closing_needs_no_resolver)
 {
     addresses = {"127.0.0.1"};
     Client client(named_url(), shared().patient_options());
-    Ticket ticket = client.acquire("k", lease(1h));
+    Ticket ticket = client.acquire("k", fixed_lease(1h));
     addresses = {};
     drop_connection(client);
     client.close();
@@ -289,7 +289,7 @@ TEST(the_last_good_certificates_stay_in_use)
         {"echo rubbish > ca.pem", "ca.pem' can't be used"}};
     Copies copies;
     Client client(tls().server->url(), copies.options);
-    Ticket ticket = client.acquire("k", lease(1h));
+    Ticket ticket = client.acquire("k", fixed_lease(1h));
     for (auto [change, warning] : changes) {
         copies.warnings.clear();
         copies.folder.run(change);

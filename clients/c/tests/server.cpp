@@ -106,7 +106,7 @@ Ticket acquire_briefly(Client &client, const std::string &key)
 {
     for (auto lasts = 3 * unit();; lasts *= 2) {
         try {
-            return client.acquire(key, lease(lasts));
+            return client.acquire(key, fixed_lease(lasts));
         } catch (const ticketing::Error &error) {
             CHECK(error.status() == TICKETING_LOST && lasts < patience());
         }
@@ -119,7 +119,7 @@ void expect_losses(Server &server, const ticketing::Options &options,
                    const std::function<void(const std::vector<std::string> &)> &lose)
 {
     Client scoped(server.url(), options), looping(server.url(), options), unread(server.url(), options);
-    Ticket begun = looping.acquire("begun", lease(1h)), behind = unread.acquire("behind", lease(1h));
+    Ticket begun = looping.acquire("begun", fixed_lease(1h)), behind = unread.acquire("behind", fixed_lease(1h));
     ticketing_process(looping.get());
     ticketing_call *call, *answered;
     const ticketing_key key = {"k", 1};
@@ -129,7 +129,7 @@ void expect_losses(Server &server, const ticketing::Options &options,
     auto reference = [](const Ticket &ticket) { return std::to_string(ticket.token()) + ":" + ticket.key(); };
     auto body = [&](Ticket &ticket) { lose({reference(ticket), reference(begun), reference(behind)}); };
 
-    CHECK(error_of([&] { scoped.with_ticket("scoped", body, lease(1h)); }).reason() == TICKETING_LOST_NOT_HELD);
+    CHECK(error_of([&] { scoped.with_ticket("scoped", body, fixed_lease(1h)); }).reason() == TICKETING_LOST_NOT_HELD);
     ticketing_begin_release(begun.get(), &call);
     CHECK(ticketing_call_wait(call, -1, nullptr, nullptr) == TICKETING_LOST);
     CHECK(error_of([&] { behind.release(); }).reason() == TICKETING_LOST_NOT_HELD);

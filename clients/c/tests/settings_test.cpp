@@ -92,6 +92,6 @@ TEST(a_timeout_that_has_overflowed_is_explained)
         options.*field = -1s;
         CHECK(explains(error_of([&] { Client::lazy(shared().url(), options); })));
     }
-    CHECK(message_contains(error_of([&] { client.acquire("k", lease(-1s)); }), "auto_extend"));
+    CHECK(message_contains(error_of([&] { client.acquire("k", fixed_lease(-1s)); }), "seconds::max()"));
     CHECK(status_of([&] { client.acquire("k", {{}, -1ns}); }) == TICKETING_INVALID_ARGUMENT);
 }

@@ -10,7 +10,7 @@
 using std::chrono::steady_clock;
 using std::this_thread::sleep_for;
 
-static AcquireOptions renewed(std::chrono::nanoseconds lasts) { return {lasts, {}, true}; }
+static AcquireOptions renewed(std::chrono::nanoseconds lasts) { return {lasts}; }
 
 // Runs `body` in a forked child, which exits without destructors unless `body` calls exit().
 static void in_a_child(const std::function<void()> &body)
@@ -108,8 +108,8 @@ SLOW_TEST(a_program_that_is_busy_while_it_connects_gets_its_connection)
 SLOW_TEST(an_inherited_ticket_is_lost_when_its_lease_ends)
 {
     Client client(shared().url(), shared().patient_options());
-    Ticket lasting = client.acquire("a", lease(1h));
-    Ticket awaited = client.acquire("b", renewed(3 * unit())), polled = client.acquire("c", lease(3 * unit()));
+    Ticket lasting = client.acquire("a", fixed_lease(1h));
+    Ticket awaited = client.acquire("b", renewed(3 * unit())), polled = client.acquire("c", fixed_lease(3 * unit()));
     in_a_child([&] {
         CHECK(!lasting.lost() && !lasting.wait_lost(1ms) && lasting.remaining() == 0ms);
         CHECK(status_of([&] { lasting.check(); }) == TICKETING_CLOSED);
@@ -125,7 +125,7 @@ SLOW_TEST(an_inherited_ticket_is_lost_when_its_lease_ends)
 SLOW_TEST(a_child_adopts_what_was_handed_over_before_the_fork)
 {
     Client client(shared().url(), shared().patient_options());
-    std::string reference = client.acquire("k", lease(1h)).hand_over();
+    std::string reference = client.acquire("k", fixed_lease(1h)).hand_over();
     in_a_child([&] { client.adopt(reference, renewed(1h)).release(); });
     shared().expect_empty();
 }
@@ -138,7 +138,7 @@ SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_dead_server)
     std::vector<Ticket> tickets;
     tickets.reserve(60);
     for (int i = 0; i < 60; i++)
-        tickets.push_back(client.acquire(std::to_string(i), lease(1h)));
+        tickets.push_back(client.acquire(std::to_string(i), fixed_lease(1h)));
     server.kill_it();
     auto began = steady_clock::now();
     tickets.clear();
@@ -152,7 +152,7 @@ SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_server_that_greet
     std::vector<Ticket> tickets;
     tickets.reserve(10);
     for (int i = 0; i < 10; i++)
-        tickets.push_back(client.acquire(std::to_string(i), lease(1h)));
+        tickets.push_back(client.acquire(std::to_string(i), fixed_lease(1h)));
     server.signal(SIGSTOP);
     drop_connection(client);
     eventually("the client dials", [&] {
@@ -174,6 +174,6 @@ SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_server_that_greet
 SLOW_TEST(a_freed_ticket_is_released_even_if_its_client_is_never_closed)
 {
     std::string url = shared().url();
-    in_a_child([&] { (new Client(url))->acquire("k", lease(1h)); });
+    in_a_child([&] { (new Client(url))->acquire("k", fixed_lease(1h)); });
     shared().expect_empty();
 }

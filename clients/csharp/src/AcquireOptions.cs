@@ -5,10 +5,9 @@ namespace Ticketing
     /// <summary>Options for acquiring a key. Unset properties use the client's defaults.</summary>
     public class AcquireOptions
     {
-        /// <summary>How long the ticket lasts unless it is extended. Rounded up to a whole
-        /// millisecond.</summary>
-        /// <remarks>The default is a 30-second lease, which the client keeps renewing for as long as you hold
-        /// the ticket.</remarks>
+        /// <summary>How soon the key is free after the program dies or is cut off. Rounded up to a whole
+        /// millisecond. Default: 30 seconds.</summary>
+        /// <remarks>The lease limits how long you hold the key only if <see cref="AutoExtend"/> is false.</remarks>
         public TimeSpan? Lease { get; set; }
 
         /// <summary>How long to wait for the key, rounded up to a whole millisecond. If zero, the call does
@@ -20,8 +19,10 @@ namespace Ticketing
         /// <summary>Whether to wait indefinitely, even if the client has a default timeout.</summary>
         public bool WaitForever { get; set; }
 
-        /// <summary>Whether the client renews the lease while you hold the ticket.</summary>
-        /// <remarks>By default, renewal is enabled unless you specify a lease duration.</remarks>
+        /// <summary>Whether the client renews the lease for as long as the program has the ticket. Default:
+        /// true.</summary>
+        /// <remarks>If false, the ticket is lost when its lease ends, unless you call <see
+        /// cref="Ticket.ExtendAsync"/>.</remarks>
         public bool? AutoExtend { get; set; }
 
         /// <summary>How many holders the key may have, including this one: 1 to 65,534. Default: 1.</summary>

@@ -27,13 +27,23 @@ namespace Ticketing.Tests
             Assert.Equal(rig.NowNs + 30_000 * Rig.Ms * 998 / 1000, ticket.ExpiresNs);
         }
 
-        // REQ-LOST-EXPIRED REQ-SCOPE-EXPIRED REQ-BOUND-LATE: a ticket that is not renewed is lost when its
-        // lease expires. Releasing it afterwards still sends a request to the server, but the call fails with
-        // ErrorKind.Lost.
+        // REQ-DEFAULT-FIXED
+        [Fact]
+        public void ATicketWithItsOwnLeaseIsRenewed()
+        {
+            rig.Held("k", 7, leaseMs: 3_000);
+            rig.Pass(1_000);
+            var (name, values) = rig.Sent().Single();
+            Assert.Equal(("extend", 3_000UL), (name, (ulong)values["lease_ms"]));
+        }
+
+        // REQ-DEFAULT-FIXED REQ-LOST-EXPIRED REQ-SCOPE-EXPIRED REQ-BOUND-LATE: a ticket that is not renewed is
+        // lost when its lease expires. Releasing it afterwards still sends a request to the server, but the call
+        // fails with ErrorKind.Lost.
         [Fact]
         public void AnUnrenewedTicketIsLostAtExpiryAndStillReleased()
         {
-            var ticket = rig.Held("k", 7, leaseMs: 1_000);
+            var ticket = rig.Held("k", 7, leaseMs: 1_000, autoExtend: false);
             rig.Pass(997);
             Assert.Equal(TicketState.Held, ticket.State);
             rig.Pass(1);
@@ -153,9 +163,9 @@ namespace Ticketing.Tests
         [Fact]
         public void ReleasingAnOldLostTicketOfAClosedClientEndsAtOnce()
         {
-            var old = rig.Held("old", 7, leaseMs: 1_000);
+            var old = rig.Held("old", 7, leaseMs: 1_000, autoExtend: false);
             rig.Pass(100_000);
-            rig.Held("new", 8, leaseMs: 1_000);
+            rig.Held("new", 8, leaseMs: 1_000, autoExtend: false);
             rig.Pass(2_000); // The client remembers lost tickets for a minute.
             rig.Core.Close(new Call(), rig.NowNs);
             rig.Run();

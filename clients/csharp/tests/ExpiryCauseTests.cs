@@ -17,7 +17,7 @@ namespace Ticketing.Tests
         [Fact]
         public void AFixedLeaseIsNamedEvenIfTheProgramWasLate()
         {
-            var ticket = rig.Held("k", 7, leaseMs: 3_000);
+            var ticket = rig.Held("k", 7, leaseMs: 3_000, autoExtend: false);
             rig.Freeze(9_000);
             AssertLost(ticket, "(expired)" + Off);
         }
@@ -41,7 +41,7 @@ namespace Ticketing.Tests
         [Fact]
         public void AnUnansweredExtendOfAFixedLeaseIsNamed()
         {
-            var ticket = rig.Held("k", 7, leaseMs: 3_000);
+            var ticket = rig.Held("k", 7, leaseMs: 3_000, autoExtend: false);
             rig.Core.Tickets.Extend(ticket, 3_000, new Call(), rig.NowNs);
             rig.Freeze(9_000);
             AssertLost(ticket, "(expired)" + Unconfirmed);
@@ -145,7 +145,7 @@ namespace Ticketing.Tests
         [Fact]
         public void ADropIsNotBlamedForAFixedLease()
         {
-            var ticket = rig.Held("k", 7, leaseMs: 3_000);
+            var ticket = rig.Held("k", 7, leaseMs: 3_000, autoExtend: false);
             rig.Core.Tickets.OnUnreachable(ticket, rig.NowNs);
             rig.Pass(3_000);
             AssertLost(ticket, "(expired)" + Off);
@@ -154,14 +154,7 @@ namespace Ticketing.Tests
         private static string Late(string seconds) =>
             $": the client ran at least {seconds} s late, because the program was blocked or paused";
 
-        private HeldTicket Renewed(uint leaseMs)
-        {
-            var call = new Call();
-            var request = rig.Core.Acquire(new LockKey[] { "k" }, new Terms(leaseMs, null, true, null), call, rig.NowNs);
-            rig.Sent();
-            rig.Reply("granted", ("request_id", request.Id), ("token", 7), ("waited_ms", 0));
-            return Rig.Result(call)!;
-        }
+        private HeldTicket Renewed(uint leaseMs) => rig.Held("k", 7, leaseMs);
 
         private void ConfirmRenewal(HeldTicket ticket)
         {

@@ -70,7 +70,7 @@ namespace Ticketing.Tests
         private static async Task ExpectLeasesToEndAsync(TimeSpan lease)
         {
             await using var client = new FakeServer().Client;
-            var brief = new AcquireOptions { Lease = lease, WaitTimeout = TestServer.Patience };
+            var brief = new AcquireOptions { Lease = lease, AutoExtend = false, WaitTimeout = TestServer.Patience };
             var forgotten = await client.AcquireAsync("k", brief);
             var next = await client.AcquireAsync("k", brief);
             next.HandOver(); // Now the client has no deadline of its own for the ticket.

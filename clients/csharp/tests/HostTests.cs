@@ -15,8 +15,8 @@ namespace Ticketing.Tests
     /// <summary>Tests the client inside programs that block, stop or exit.</summary>
     public class HostTests
     {
-        private static readonly AcquireOptions Renewed = new AcquireOptions { Lease = 50 * Unit, AutoExtend = true };
-        private static readonly AcquireOptions Brief = new AcquireOptions { Lease = 30 * Unit };
+        private static readonly AcquireOptions Renewed = new AcquireOptions { Lease = 50 * Unit };
+        private static readonly AcquireOptions Brief = new AcquireOptions { Lease = 30 * Unit, AutoExtend = false };
         private static readonly AcquireOptions Hour = new AcquireOptions { Lease = TimeSpan.FromHours(1) };
 
         /// <summary>Waits for the ticket's next renewal, without using the thread pool.</summary>

@@ -11,8 +11,7 @@ namespace Ticketing.Tests
     /// to the ticket or to its <c>Lost</c> cancellation token.</summary>
     public class ReachTests
     {
-        private static readonly AcquireOptions Short =
-            new AcquireOptions { Lease = 50 * TestServer.Unit, AutoExtend = true };
+        private static readonly AcquireOptions Short = new AcquireOptions { Lease = 50 * TestServer.Unit };
 
         [Fact]
         public async Task AGarbageCollectedTicketExpiresWithItsLease()

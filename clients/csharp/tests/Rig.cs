@@ -18,12 +18,12 @@ namespace Ticketing.Tests
         /// <summary>Creates a client that is connected.</summary>
         internal Rig() : this("192.0.2.1") => Connect();
 
-        /// <summary>Creates a client that has begun to connect to the host.</summary>
-        internal Rig(string host, long connectForMs = 0, bool hasRandomId = false)
+        /// <summary>Creates a client that has begun to connect to the hosts, which are separated by commas.</summary>
+        internal Rig(string hosts, long connectForMs = 0, bool hasRandomId = false)
         {
             var settings = new Settings
             {
-                Endpoints = new[] { new Endpoint(host, 1) },
+                Endpoints = hosts.Split(',').Select(host => new Endpoint(host, 1)).ToArray(),
                 ClientId = 1,
                 HasRandomId = hasRandomId,
                 Seed = new byte[16],
@@ -149,10 +149,11 @@ namespace Ticketing.Tests
         /// <c>acquire 1</c>.</summary>
         internal string SentText() => string.Join(", ", Sent().Select(frame => $"{frame.Name} {frame.Values["request_id"]}"));
 
-        internal (Call Call, Request Request) Acquire(string key, uint? leaseMs = null, uint? waitMs = null, ushort? limit = null)
+        internal (Call Call, Request Request) Acquire(string key, uint? leaseMs = null, uint? waitMs = null, ushort? limit = null,
+                                                      bool? autoExtend = null)
         {
             var call = new Call();
-            var request = Core.Acquire(new LockKey[] { key }, new Terms(leaseMs, waitMs, null, limit), call, NowNs);
+            var request = Core.Acquire(new LockKey[] { key }, new Terms(leaseMs, waitMs, autoExtend, limit), call, NowNs);
             Run();
             return (call, request);
         }
@@ -166,9 +167,9 @@ namespace Ticketing.Tests
         }
 
         /// <summary>Acquires a key and simulates an immediate grant.</summary>
-        internal HeldTicket Held(string key, int token, uint? leaseMs = null, ushort? limit = null)
+        internal HeldTicket Held(string key, int token, uint? leaseMs = null, ushort? limit = null, bool? autoExtend = null)
         {
-            var (call, request) = Acquire(key, leaseMs, limit: limit);
+            var (call, request) = Acquire(key, leaseMs, limit: limit, autoExtend: autoExtend);
             Sent();
             Reply("granted", ("request_id", request.Id), ("token", token), ("waited_ms", 0));
             return Result(call)!;

@@ -71,7 +71,7 @@ func keyOf(name string) string {
 }
 
 // tryAcquire is like the client's TryAcquire, except that a pause in the server's grants is not
-// ErrHeld.
+// ErrHeld. The ticket is renewed even if the client's default is a fixed lease.
 func tryAcquire(ctx context.Context, client *ticketing.Client, name string) (*ticketing.Ticket, error) {
 	for isFirst := true; ; isFirst = false {
 		ticket, refusal := client.TryAcquire(ctx, keyOf(name), ticketing.AutoExtend(true))

@@ -221,8 +221,8 @@ func TestAKeyIsKeptForTheMinimumTime(t *testing.T) {
 	}
 }
 
-func TestALeaseOfTheClientIsRenewed(t *testing.T) {
-	locker := NewLocker(newClient(t, startServer(t), ticketing.Lease(3*unit)), 0, Options{})
+func TestAFixedLeaseOfTheClientIsRenewed(t *testing.T) {
+	locker := NewLocker(newClient(t, startServer(t), ticketing.Lease(3*unit), ticketing.AutoExtend(false)), 0, Options{})
 	lock, err := locker.Lock(t.Context(), "job")
 	expect(t, err, nil)
 	expect(t, locker.WithTicket(t.Context(), "job", func(_ context.Context, ticket *ticketing.Ticket) error {

@@ -14,12 +14,13 @@ export interface SignalOptions {
 /** The options for tryAcquire and adopt. */
 export interface TryOptions extends SignalOptions {
   /**
-   * The lease duration in milliseconds. Defaults to the client's setting if there is one, and
-   * otherwise to 30,000.
+   * The lease in milliseconds: how soon the key is free after the program dies or is cut off.
+   * Defaults to the client's setting if there is one, and otherwise to 30,000.
    */
   readonly leaseMs?: number | undefined;
   /**
-   * Whether to renew the lease automatically. Defaults to true unless you specify a lease duration.
+   * Whether to renew the lease for as long as the program has the ticket. Defaults to the client's
+   * setting, or to true. With false, the lease is fixed, and only `extend` prolongs it.
    */
   readonly autoExtend?: boolean | undefined;
   /**

@@ -50,7 +50,7 @@ async function withBriefTicket(
   let isGranted = false;
   for (let leaseMs = 2 * UNIT_MS; leaseMs < LONG_MS; leaseMs *= 2) {
     try {
-      return await client.withTicket("a", { leaseMs }, (ticket) => {
+      return await client.withTicket("a", { leaseMs, autoExtend: false }, (ticket) => {
         isGranted = true;
         return body(ticket);
       });
@@ -181,7 +181,7 @@ test("REQ-DEFAULT-LEASE: a ticket without a lease is renewed", async () => {
   const logger = { ...QUIET, warn: (text: string) => warnings.push(text) };
   await withClient(
     async (client) => {
-      const ticket = await client.acquire("a", { leaseMs: SAFE_LEASE_MS, autoExtend: true });
+      const ticket = await client.acquire("a", { leaseMs: SAFE_LEASE_MS });
       const first = ticket.expiresAtMs;
       const renewals = () => events.filter(({ kind }) => kind === "extended").length;
       await eventually("it is renewed twice", () => renewals() >= 2 || ticket.isLost);
@@ -382,7 +382,7 @@ test("a logger that throws doesn't hide a loss", async () => {
   const warned = new Promise<Error>((resolve) => process.once("warning", resolve));
   await withClient(
     async (client) => {
-      const ticket = await client.acquire("a", { leaseMs: 30 * UNIT_MS });
+      const ticket = await client.acquire("a", { leaseMs: 30 * UNIT_MS, autoExtend: false });
       await assert.rejects(sleep(LONG_MS, undefined, { signal: ticket.signal }));
       assert.ok(ticket.isLost);
     },

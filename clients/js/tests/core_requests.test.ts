@@ -3,10 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Terms } from "../src/core/calls.js";
-import type { CoreSettings } from "../src/core/settings.js";
 import { FOREVER, InvalidArgumentError, ReplyTimeoutError } from "../src/index.js";
+import { type ClientOptions, coreSettings } from "../src/options.js";
 import * as c from "../src/wire/constants_gen.js";
-import { FOREVER_MS, Rig } from "./rig.js";
+import { A, FOREVER_MS, Rig } from "./rig.js";
 import { encodeReply } from "./server_side.js";
 
 test("REQ-BYTES-REQUESTID REQ-BYTES-ORDER: ids continue across connections, and invalid calls use none", () => {
@@ -50,19 +50,21 @@ test("REQ-ARGS-SET REQ-ARGS-SETOFONE REQ-ARGS-TEXT REQ-URL-PREFIX REQ-ARGS-TRY: 
 });
 
 test("REQ-DEFAULT-WAIT REQ-DEFAULT-LEASE REQ-DEFAULT-FIXED: omitted options use the defaults", () => {
-  const none = { leaseMs: undefined };
-  const rows: [Partial<CoreSettings>, Terms, number, number, boolean][] = [
-    [{}, none, FOREVER_MS, 30_000, true],
-    [{}, { ...none, autoExtend: false }, FOREVER_MS, 30_000, false],
-    [{}, { leaseMs: 1 }, FOREVER_MS, 1, false],
-    [{}, { leaseMs: 5000, autoExtend: true }, FOREVER_MS, 5000, true],
-    [{ leaseMs: 7000 }, none, FOREVER_MS, 7000, false],
-    [{ leaseMs: 7000, autoExtend: true }, none, FOREVER_MS, 7000, true],
-    [{ waitMs: 9 }, {}, 9, 10_000, false],
-    [{ waitMs: 9 }, { waitTimeoutMs: FOREVER }, FOREVER_MS, 10_000, false],
+  const rows: [ClientOptions, Terms, number, number, boolean][] = [
+    [{}, {}, FOREVER_MS, 30_000, true],
+    [{}, { autoExtend: false }, FOREVER_MS, 30_000, false],
+    [{}, { leaseMs: 1 }, FOREVER_MS, 1, true],
+    [{}, { leaseMs: 5000, autoExtend: false }, FOREVER_MS, 5000, false],
+    [{ leaseMs: 7000 }, {}, FOREVER_MS, 7000, true],
+    [{ autoExtend: false }, { leaseMs: 5000 }, FOREVER_MS, 5000, false],
+    [{ autoExtend: false }, { autoExtend: true }, FOREVER_MS, 30_000, true],
+    [{ waitTimeoutMs: 9 }, {}, 9, 30_000, true],
+    [{ waitTimeoutMs: 9 }, { waitTimeoutMs: FOREVER }, FOREVER_MS, 30_000, true],
   ];
-  for (const [settings, terms, waitMs, leaseMs, autoExtend] of rows) {
-    const { request } = new Rig(settings).ready().acquire("k", terms);
+  const unset = { leaseMs: undefined, autoExtend: undefined };
+  for (const [options, terms, waitMs, leaseMs, autoExtend] of rows) {
+    const rig = new Rig(coreSettings(options, { endpoints: [A], tls: false })).ready();
+    const { request } = rig.acquire("k", { ...unset, ...terms });
     const chosen = [request.waitMs, request.leaseMs, request.autoExtend];
     assert.deepEqual(chosen, [waitMs, leaseMs, autoExtend]);
   }

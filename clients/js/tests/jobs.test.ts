@@ -227,7 +227,9 @@ test("a job that hangs loses its key", async (t) => {
   await using server = await Server.start();
   await using client = await connect(server.url, { logger: QUIET });
   // A real lease of this length would be slow to wait for, and a short hold leaves no time to answer.
-  t.mock.method(client, "tryAcquire", (key: string) => client.acquire(key, { leaseMs: UNIT_MS }));
+  t.mock.method(client, "tryAcquire", (key: string) =>
+    client.acquire(key, { leaseMs: UNIT_MS, autoExtend: false }),
+  );
   await using jobs = new JobCoordinator(client, { holdMs: LONG_MS });
   const alive = setInterval(() => {}, LONG_MS);
   t.after(() => clearInterval(alive));

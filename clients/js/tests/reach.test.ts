@@ -24,7 +24,7 @@ after(async () => {
 setFlagsFromString("--expose-gc");
 const collect = runInNewContext("gc") as () => void;
 
-const RENEWED = { leaseMs: SAFE_LEASE_MS, autoExtend: true };
+const RENEWED = { leaseMs: SAFE_LEASE_MS };
 
 /** Connects a client, recording its warnings and the number of lease extensions per key. */
 async function connectWatched() {

@@ -32,9 +32,9 @@ const SETTINGS: CoreSettings = {
   secretSource: "TICKETING_SECRET",
   fingerprint: undefined,
   keyPrefix: "",
-  leaseMs: undefined,
+  leaseMs: 30_000,
   waitMs: FOREVER_MS,
-  autoExtend: undefined,
+  autoExtend: true,
   connectForMs: 0,
   replyTimeoutMs: 10_000,
   releaseOnClose: true,
@@ -253,7 +253,7 @@ export class Rig {
   acquire(keys: Key | Key[] = "k", terms: Terms = {}): Call {
     const outcome = new Outcome();
     const named = namedSet(Array.isArray(keys) ? keys : [keys], this.core.settings.keyPrefix);
-    const all = { leaseMs: 10_000, ...terms };
+    const all = { leaseMs: 10_000, autoExtend: false, ...terms };
     const request = this.core.acquire(named, all, outcome, this.now);
     this.run();
     return { request, outcome };
@@ -294,7 +294,7 @@ export class Rig {
     }
   }
 
-  adopt(reference: string, terms: Terms = { leaseMs: 10_000 }): Call {
+  adopt(reference: string, terms: Terms = { leaseMs: 10_000, autoExtend: false }): Call {
     const outcome = new Outcome();
     const request = this.core.adopt(reference, terms, outcome, this.now);
     this.run();

@@ -302,7 +302,7 @@ def test_a_running_block_keeps_its_unnamed_ticket(server: ServerThread) -> None:
     """REQ-TICKET-REACH: a running body keeps its ticket, even if no variable names it."""
 
     async def hold(client: ticketing.Client) -> None:
-        async with client.acquire("k", lease=5 * UNIT, auto_extend=True):
+        async with client.acquire("k", lease=5 * UNIT):
             await asyncio.sleep(4 * LONG)  # Cancelled before it completes.
 
     async def main() -> None:
@@ -389,7 +389,7 @@ def test_only_the_event_loop_uses_a_socket_that_it_was_given(server: ServerThrea
         events: asyncio.Queue[ticketing.Event] = asyncio.Queue()
         async with (
             ticketing.connect(server.url, on_event=events.put_nowait) as client,
-            client.acquire("k", lease=6 * UNIT, auto_extend=True),
+            client.acquire("k", lease=6 * UNIT),
         ):
             kinds = [(await events.get()).kind for _ in range(3)]
         assert kinds == ["connected", "granted", "extended"]

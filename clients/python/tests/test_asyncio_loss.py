@@ -65,7 +65,7 @@ def test_the_end_of_the_lease_cancels_the_body(server: ServerThread, run) -> Non
     entered = asyncio.Event()
 
     async def outlast(client: ticketing.Client, lease: float) -> None:
-        async with client.acquire("k", lease=lease):
+        async with client.acquire("k", lease=lease, auto_extend=False):
             entered.set()
             await asyncio.sleep(LONG)
             pytest.fail("the block wasn't cancelled")

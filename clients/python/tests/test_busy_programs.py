@@ -64,7 +64,7 @@ def test_a_job_that_works_in_blocking_steps_keeps_its_connection(
     async def main() -> None:
         async with (
             ticketing.connect(url, on_event=lambda event: events.append(event.kind)) as client,
-            client.acquire("steps", lease=9 * KEEPALIVE_S, auto_extend=True),
+            client.acquire("steps", lease=9 * KEEPALIVE_S),
         ):
             for _ in range(8):
                 await step(1.1 * KEEPALIVE_S)
@@ -81,7 +81,7 @@ def test_a_job_that_works_in_long_steps_keeps_its_lock(run: Callable[..., Any]) 
     async def main(url: str) -> None:
         async with (
             ticketing.connect(url, on_event=lambda event: events.append(event.kind)) as client,
-            client.acquire("k", lease=17, auto_extend=True),
+            client.acquire("k", lease=17),
         ):
             for _ in range(9):
                 await step(2)

@@ -34,7 +34,7 @@ def assert_cause(rig, ticket, cause, reason="expired"):
 
 
 def test_a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late():
-    rig, ticket = holding(auto=None)
+    rig, ticket = holding(auto=False)
     block(rig, 60)
     assert_cause(rig, ticket, OFF)
 
@@ -99,13 +99,13 @@ def test_a_confirmed_renewal_clears_the_servers():
 
 
 def test_an_unanswered_call_of_extend_is_not_blamed_on_the_option():
-    rig, ticket = holding(auto=None)
+    rig, ticket = holding(auto=False)
     rig.extend(ticket)
     rig.at(6)
     assert_cause(rig, ticket, UNCONFIRMED)
 
 
-@pytest.mark.parametrize(("auto", "cause"), [(True, late(8.0)), (None, OFF)])
+@pytest.mark.parametrize(("auto", "cause"), [(True, late(8.0)), (False, OFF)])
 def test_the_servers_notice_gets_the_same_cause(auto, cause):
     rig, ticket = holding(auto=auto)
     rig.jump(10)

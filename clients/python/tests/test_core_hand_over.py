@@ -80,12 +80,13 @@ def test_handing_over_a_lost_ticket_raises() -> None:
         rig.hand_over(ticket)
 
 
-def test_adopt_without_a_lease_renews() -> None:
+@pytest.mark.parametrize(("lease", "lease_ms"), [(None, 30_000), (27, 27_000)])
+def test_adopt_renews_whatever_the_lease(lease: int | None, lease_ms: int) -> None:
     """REQ-HANDOVER-LEASE: by default, an adopted ticket is renewed automatically."""
     rig = Rig().ready(keepalive_s=3600)
-    call = rig.adopt("9:k", lease=None)
-    assert only(rig.sent())[1]["lease_ms"] == 30_000
-    rig.reply("extended", request_id=1, lease_ms=30_000)
+    call = rig.adopt("9:k", lease=lease, auto=None)
+    assert only(rig.sent())[1]["lease_ms"] == lease_ms
+    rig.reply("extended", request_id=1, lease_ms=lease_ms)
     assert call.waiter.value.auto_extend
     rig.at(10)
     assert rig.names() == ["extend"]

@@ -76,12 +76,13 @@ def test_acquire_frames_carry_the_keys_wait_and_lease() -> None:
     [
         ({}, {"lease": None}, FOREVER_MS, 30_000, True),
         ({}, {"lease": None, "auto": False}, FOREVER_MS, 30_000, False),
-        ({}, {"lease": timedelta(milliseconds=1)}, FOREVER_MS, 1, False),
-        ({}, {"lease": 5, "auto": True}, FOREVER_MS, 5000, True),
-        ({"lease_ms": 7000}, {"lease": None}, FOREVER_MS, 7000, False),
-        ({"lease_ms": 7000, "auto_extend": True}, {"lease": None}, FOREVER_MS, 7000, True),
-        ({"wait_ms": 9}, {"wait": None}, 9, 10_000, False),
-        ({"wait_ms": 9}, {"wait": FOREVER}, FOREVER_MS, 10_000, False),
+        ({}, {"lease": timedelta(milliseconds=1)}, FOREVER_MS, 1, True),
+        ({}, {"lease": 5, "auto": False}, FOREVER_MS, 5000, False),
+        ({"lease_ms": 7000}, {"lease": None}, FOREVER_MS, 7000, True),
+        ({"auto_extend": False}, {}, FOREVER_MS, 10_000, False),
+        ({"auto_extend": False}, {"auto": True}, FOREVER_MS, 10_000, True),
+        ({"wait_ms": 9}, {"wait": None}, 9, 10_000, True),
+        ({"wait_ms": 9}, {"wait": FOREVER}, FOREVER_MS, 10_000, True),
     ],
 )
 def test_acquire_uses_defaults_for_omitted_options(
@@ -92,7 +93,7 @@ def test_acquire_uses_defaults_for_omitted_options(
     Covers REQ-DEFAULT-WAIT, REQ-DEFAULT-LEASE and REQ-DEFAULT-FIXED.
     """
     rig = Rig(**settings).ready()
-    request = rig.acquire("k", **how).request
+    request = rig.acquire("k", **{"auto": None} | how).request
     assert (request.wait_ms, request.lease_ms, request.auto_extend) == (wait_ms, lease_ms, auto)
 
 

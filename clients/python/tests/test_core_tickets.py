@@ -207,12 +207,12 @@ def test_a_failed_renewal_is_retried_until_the_lease_expires() -> None:
 
 
 def test_fixed_leases_are_not_extended() -> None:
-    """REQ-DEFAULT-FIXED REQ-LOST-EXPIRED: an explicit lease is not renewed by default.
+    """REQ-DEFAULT-FIXED REQ-LOST-EXPIRED: with `auto_extend` off, a lease is not renewed.
 
     The ticket is lost when the lease expires.
     """
     rig = Rig().ready(keepalive_s=3600)
-    ticket = rig.hold("k", lease=30)
+    ticket = rig.hold("k", lease=30, auto=False)
     rig.at(29.939)
     assert rig.sent() == []
     assert ticket.state is TicketState.HELD

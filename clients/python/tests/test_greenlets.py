@@ -96,7 +96,7 @@ def test_a_greenlet_that_never_yields_does_not_delay_renewal(host: str, tmp_path
         import os, subprocess
         tls = ticketing.TlsOptions(ca_file={str(files.ca)!r})
         with ticketing.sync.connect(tls=tls) as client:
-            with client.acquire("k", lease={2 * UNIT}, auto_extend=True) as ticket:
+            with client.acquire("k", lease={2 * UNIT}) as ticket:
                 os.system("sleep {3 * UNIT}")
                 print(ticket.is_lost)
     """

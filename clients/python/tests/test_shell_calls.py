@@ -17,7 +17,7 @@ from shell import COMMAND, environment, finish, running
 from ticketing import LostReason
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
-from waiting import LONG, assert_empty
+from waiting import LONG, UNIT, assert_empty
 
 from tools.testing.scripted_server import ScriptedServer, read_frame
 
@@ -124,6 +124,16 @@ def test_extend_makes_the_lease_longer(server: ServerThread) -> None:
         ticket = client.adopt(reference, lease=1)
         assert ticket.remaining > 60
         ticket.release()
+
+
+@pytest.mark.slow
+def test_the_lease_of_acquire_and_extend_is_fixed() -> None:
+    with ServerThread() as own:
+        reference = finish(own.url, "acquire", "k", "--lease", str(2 * UNIT)).stdout.strip()
+        assert finish(own.url, "extend", reference, "--lease", str(2 * UNIT)).returncode == 0
+        assert_empty(own)
+        counters = own.counters()
+    assert (counters.requests["extend", "extended"], counters.tickets_ended["lease_over"]) == (1, 1)
 
 
 def test_acquire_and_ping_can_print_json(server: ServerThread) -> None:

@@ -147,8 +147,8 @@ def test_a_signal_handler_that_blocks_a_waiting_call_delays_nothing(server: Serv
 
         client, other = ticketing.sync.connect(), ticketing.sync.connect()
         held = other.acquire("k")
-        renewed = client.acquire("renewed", lease={2 * UNIT}, auto_extend=True)
-        short = client.acquire("short", lease={UNIT})
+        renewed = client.acquire("renewed", lease={2 * UNIT})
+        short = client.acquire("short", lease={UNIT}, auto_extend=False)
         {WAIT_UNTIL_THE_HANDLER_HAS_RUN}
         client.acquire("k").release()
         renewed.release()

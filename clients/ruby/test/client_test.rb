@@ -224,7 +224,7 @@ module Ticketing
     def test_a_forgotten_ticket_ends_with_its_lease
       output = StringIO.new
       Ticketing.connect(TestServer.shared.url, logger: Logger.new(output)) do |client|
-        Thread.new { client.acquire('forgotten', lease: 60 * UNIT_S, auto_extend: true) && nil }.join
+        Thread.new { client.acquire('forgotten', lease: 60 * UNIT_S) && nil }.join
         TestServer.eventually('the key is free') do
           GC.start
           client.try_acquire('forgotten')&.release

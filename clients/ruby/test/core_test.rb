@@ -20,11 +20,24 @@ module Ticketing
       assert_equal [['extend', { request_id: 2, token: 7, lease_ms: 30_000, key: 'k' }]], sent
     end
 
+    # REQ-DEFAULT-FIXED
+    def test_only_auto_extend_turns_renewal_off
+      [[{}, { lease: 3 }, true], [{ lease: 3 }, {}, true], [{}, { lease: 3, auto_extend: false }, false],
+       [{ auto_extend: false }, { lease: 3 }, false],
+       [{ auto_extend: false }, { lease: 3, auto_extend: true }, true]].each do |defaults, options, renewed|
+        start('ticketing://one:1', **defaults)
+        connect
+        held(**options)
+        advance(1000)
+        assert_equal renewed ? ['extend'] : [], sent.map(&:first), [defaults, options].inspect
+      end
+    end
+
     # REQ-LOST-EXPIRED REQ-SCOPE-EXPIRED REQ-BOUND-LATE: a ticket with a fixed lease is lost when
     # the lease expires. Releasing the ticket afterwards still sends a request, but the call reports
     # the loss.
     def test_a_ticket_without_renewal_is_lost_at_its_expiry_and_still_released
-      ticket = held(lease: 1)
+      ticket = held(lease: 1, auto_extend: false)
       @now += 998 * MS
       @core.on_time(@now)
       assert ticket.lost?(@now)
@@ -36,7 +49,7 @@ module Ticketing
     end
 
     def test_a_release_after_the_client_has_closed_returns
-      old = held(lease: 1)
+      old = held(lease: 1, auto_extend: false)
       _, request = acquire('new', lease: 100)
       sent
       reply(:granted, request_id: request.id, token: 8, waited_ms: 0)

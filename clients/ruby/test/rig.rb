@@ -14,9 +14,10 @@ module Ticketing
       connect
     end
 
-    def start(url, client_id: 1, successor: false)
+    def start(url, client_id: 1, successor: false, **given)
       @now = 1_000 * MS
-      @core = Core.new(Options.new(url, secret: SECRET, client_id:, seed: 'x' * 16, label: 'test é').settings(successor:))
+      options = Options.new(url, secret: SECRET, client_id:, seed: 'x' * 16, label: 'test é', **given)
+      @core = Core.new(options.settings(successor:))
       @core.open(nil, @now)
       @effects = []
     end

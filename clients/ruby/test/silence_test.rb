@@ -40,7 +40,7 @@ module Ticketing
 
     def test_a_client_whose_requests_are_answered_never_pings
       (1..99).each do |token|
-        _, request = acquire(lease: 60)
+        _, request = acquire(lease: 60, auto_extend: false)
         assert_equal ['acquire'], sent.map(&:first)
         advance(200)
         reply(:granted, request_id: request.id, token:, waited_ms: 0)

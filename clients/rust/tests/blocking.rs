@@ -40,6 +40,7 @@ fn threads_acquire_a_key_in_turn() {
     let short = client
         .acquire("k")
         .lease(support::units(30))
+        .auto_extend(false)
         .wait()
         .unwrap();
     assert_eq!(

@@ -55,13 +55,13 @@ fn a_blocked_logger_delays_no_renewal() {
     tracing::subscriber::with_default(logger, || {
         runtime.block_on(async {
             let client = Client::connect(&server.url).await.unwrap();
-            let kept = client
-                .acquire("kept")
-                .lease(units(50))
-                .auto_extend(true)
+            let kept = client.acquire("kept").lease(units(50)).await.unwrap();
+            let _lost = client
+                .acquire("lost")
+                .lease(units(30))
+                .auto_extend(false)
                 .await
                 .unwrap();
-            let _lost = client.acquire("lost").lease(units(30)).await.unwrap();
             let line = tokio::time::timeout(patience(), logged.recv()).await;
             assert!(line.unwrap().unwrap().contains("\"lost\""));
             let renewed = kept.expires_at() + units(10);

@@ -203,7 +203,12 @@ async fn a_lost_ticket_reports_the_loss_and_its_reason() {
         .connect()
         .await
         .unwrap();
-    let ticket = client.acquire("k").lease(support::units(30)).await.unwrap();
+    let ticket = client
+        .acquire("k")
+        .lease(support::units(30))
+        .auto_extend(false)
+        .await
+        .unwrap();
     let lost = ticket.lost();
     let error = tokio::spawn(lost).await.unwrap();
     assert_eq!(error.kind(), Kind::Lost);

@@ -289,6 +289,8 @@ class Run:
         fields = {key: value for key, value in values.items() if key != "into"}
         if verb == "open":
             fields = self._open_fields(name, fields)
+        elif verb in ("acquire", "adopt", "scope"):
+            fields = self._ticket_fields(name, fields)
         for key, value in fields.items():
             if key in TEXT_FIELDS and isinstance(value, str):
                 fields[key] = value.encode("utf-8")
@@ -307,6 +309,13 @@ class Run:
             defaults["url"] = self._context.variables["url"]
         merged = {**defaults, **fields}
         return {key: value for key, value in merged.items() if value != "none"}
+
+    def _ticket_fields(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
+        """Ask for a fixed lease if the step gives one, so that no renewal hides an expiry."""
+        language = self._others[name][0] if name in self._others else self._language
+        if "renewal" in language.features and fields.keys() & {"lease_ms", "lease_ns"}:
+            fields = {"auto_extend": 0, **fields}
+        return {key: it for key, it in fields.items() if (key, it) != ("auto_extend", "none")}
 
     def adapter(self, name: str = "") -> Adapter:
         """Return the adapter that `@name` refers to in a step.

@@ -7,7 +7,7 @@ Rails.application.initialize!
 Sidekiq.on(:startup) do
   case ENV.fetch("SCENARIO")
   when "one at a time"
-    job = ReportJob.set(ticketing: { key: "reports", limit: 1, lease: 2, auto_extend: true })
+    job = ReportJob.set(ticketing: { key: "reports", limit: 1, lease: 2 })
     Thread.new { loop { Sidekiq::Queue.new.size.zero? ? job.perform_async : sleep(0.05) } }
   when "six jobs"
     next unless Sidekiq.redis { |redis| redis.incr("instances") } == 2

@@ -126,8 +126,8 @@ ticketing_status tk_check_lease(int64_t given, uint32_t *lease_ms, ticketing_err
                              " default)");
     if (given < 0 || given > TICKETING_LEASE_MS_MAX)
         return REFUSE(error,
-                      "the lease is %" PRId64 " ms: it must be 1 to %u ms (to hold a key without a limit, set"
-                      " auto_extend; in C++, a value such as seconds::max() overflows)",
+                      "the lease is %" PRId64 " ms: it must be 1 to %u ms (a renewed ticket outlasts any lease;"
+                      " in C++, a value such as seconds::max() overflows)",
                       given, TICKETING_LEASE_MS_MAX);
     *lease_ms = (uint32_t)given;
     return TICKETING_OK;

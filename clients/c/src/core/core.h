@@ -15,8 +15,6 @@
  * - Call tk_core_on_time() at tk_next_due(), after reading the sockets, so that a reply that has
  *   already arrived doesn't time out.
  *
- * The library has no thread, so all of this, including renewal, happens only while the program calls it.
- *
  * Invariants of a request
  *
  * - It gets its id once, in tk_issue(). It is then *pending* until it is answered or discarded.
@@ -192,7 +190,7 @@ enum tk_ticket_state {
 enum tk_expiry_cause {
     TK_CAUSE_NONE,
     TK_CAUSE_RENEWAL_OFF,
-    TK_CAUSE_NOT_CALLED,
+    TK_CAUSE_STALLED,
     TK_CAUSE_UNCONFIRMED,
     TK_CAUSE_LATE_GRANT,
     TK_CAUSE_FORK

@@ -23,7 +23,7 @@ void tk_find_expiry_cause(struct tk_ticket *ticket, int64_t now_ns)
     else if (!ticket->auto_extend && ticket->extending == NULL)
         ticket->cause = TK_CAUSE_RENEWAL_OFF;
     else if (ticket->auto_extend && is_late && !was_offline)
-        ticket->cause = TK_CAUSE_NOT_CALLED;
+        ticket->cause = TK_CAUSE_STALLED;
     else
         ticket->cause = TK_CAUSE_UNCONFIRMED;
 }
@@ -37,12 +37,12 @@ struct tk_cause_text tk_expiry_cause_text(const struct tk_ticket *ticket)
         [TK_CAUSE_LATE_GRANT] = {": its lease had ended when the client read the grant"},
         [TK_CAUSE_FORK] = {": a forked child doesn't renew its parent's ticket"},
     };
-    if (ticket->cause != TK_CAUSE_NOT_CALLED)
+    if (ticket->cause != TK_CAUSE_STALLED)
         return texts[ticket->cause];
     struct tk_cause_text late;
     long long tenths = ticket->late_ns / (TK_NS_PER_S / 10); /* "%f" would follow the program's locale. */
     snprintf(late.text, sizeof late.text,
-             ": the client ran at least %lld.%lld s late, because the program didn't call the library", tenths / 10,
+             ": the client ran at least %lld.%lld s late, because the program was blocked or paused", tenths / 10,
              tenths % 10);
     return late;
 }

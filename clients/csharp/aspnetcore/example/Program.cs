@@ -7,7 +7,7 @@ var app = builder.Build();
 app.MapHealthChecks("/health");
 app.MapPost("/reports/{id}", (int id, ITicketingClient client, CancellationToken aborted) =>
     client.WithTicketAsync($"reports/{id}", (ticket, token) => Report.BuildAsync(ticket.Token, token),
-                           new AcquireOptions { AutoExtend = true, WaitTimeout = TimeSpan.FromSeconds(30) }, aborted));
+                           new AcquireOptions { WaitTimeout = TimeSpan.FromSeconds(30) }, aborted));
 app.Run();
 
 class Reports(ITicketingClient client, ILogger<Reports> logger) : LeaderService(client, "reports", logger)

@@ -62,6 +62,7 @@ public abstract class LeaderService(ITicketingClient client, LockKey key, ILogge
     protected sealed override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
         stopping = stoppingToken;
+        // A leader needs renewal, even if the client's defaults turn it off.
         var options = new AcquireOptions { Lease = lease, AutoExtend = true, WaitTimeout = Turn };
         while (true)
         {

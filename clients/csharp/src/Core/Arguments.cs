@@ -54,7 +54,7 @@ namespace Ticketing.Core
         internal static uint WholeMs(string name, TimeSpan value, bool canBeZero = true)
         {
             if (value == Timeout.InfiniteTimeSpan)
-                throw Failure.Invalid($"{name} can't be infinite (use AutoExtend to keep a ticket for as long as you need it)");
+                throw Failure.Invalid($"{name} can't be infinite (by default, a ticket is renewed for as long as you have it)");
             if (value < TimeSpan.Zero)
                 throw Failure.Invalid($"{name} must not be negative (got {value})");
             if (value == TimeSpan.Zero && !canBeZero)

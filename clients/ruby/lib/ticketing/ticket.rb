@@ -4,8 +4,8 @@ module Ticketing
   # A granted lock. It is safe to use from any thread or fiber.
   #
   # Keep a reference to the ticket for as long as you need the lock, ideally by using the block form
-  # of {Client#acquire}. If nothing refers to a ticket any more, the client stops renewing it and
-  # logs a warning. The ticket then expires at the end of its lease.
+  # of {Client#acquire}. A forgotten ticket is renewed until the garbage collector finds it. The
+  # client then logs a warning, and the ticket expires at the end of its lease.
   #
   # A ticket is lost if its lease expires before it is renewed (because the program stalled or no
   # server was reachable), or if an operator or another client releases it. A paused process can't

@@ -69,11 +69,10 @@ class Worker:
         names = [f"load-{number}" for number in range(manner.keys)]
         wait = 0 if draw.random() < manner.tries else ticketing.FOREVER
         try:
-            if manner.keys > 1 and draw.random() < manner.sets:
-                keys = draw.sample(names, 2)
-                return await self._client.acquire_set(keys, lease=manner.lease_s, wait_timeout=wait)
-            return await self._client.acquire(
-                draw.choice(names), lease=manner.lease_s, wait_timeout=wait
+            is_set = manner.keys > 1 and draw.random() < manner.sets
+            keys = draw.sample(names, 2 if is_set else 1)
+            return await self._client.acquire_set(
+                keys, lease=manner.lease_s, auto_extend=False, wait_timeout=wait
             )
         except ticketing.HeldError:
             return None

@@ -14,8 +14,8 @@ impl Rig {
     /// 5.988 s.
     fn hold_renewed(lease_ms: u32) -> (Self, Grant) {
         let mut rig = Self::ready();
-        rig.core.settings.defaults.auto_extend = Some(true);
-        let call = rig.acquire("k", Some(lease_ms), None);
+        rig.core.settings.defaults.lease_ms = Some(lease_ms);
+        let call = rig.acquire("k", None, None);
         rig.written();
         rig.reply(
             "granted",

@@ -257,11 +257,12 @@ impl Rig {
         (call, request)
     }
 
+    /// Starts an acquire. A given lease is fixed, so that no renewal gets between a test's frames.
     fn acquire(&mut self, key: &str, lease_ms: Option<u32>, wait_ms: Option<u32>) -> Call {
         let options = AcquireOptions {
             lease_ms,
             wait_ms,
-            auto_extend: None,
+            auto_extend: lease_ms.map(|_| false),
         };
         self.start(Command::Acquire {
             keys: vec![key.into()],

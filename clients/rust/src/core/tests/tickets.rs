@@ -337,3 +337,39 @@ fn an_extend_that_is_unanswered_at_a_hand_over_is_not_sent_again() {
     rig.welcome(0, b"");
     assert!(rig.written().is_empty());
 }
+
+/// REQ-DEFAULT-FIXED
+#[test]
+fn a_lease_is_renewed_unless_auto_extend_is_off() {
+    for (of_client, of_call, renewals) in [
+        (None, None, 2),
+        (None, Some(false), 0),
+        (Some(false), None, 0),
+        (Some(false), Some(true), 2),
+    ] {
+        let mut rig = Rig::ready();
+        rig.core.settings.defaults.auto_extend = of_client;
+        let options = AcquireOptions {
+            lease_ms: Some(3000),
+            wait_ms: None,
+            auto_extend: of_call,
+        };
+        rig.start(Command::Acquire {
+            keys: vec!["a".into()],
+            limit: EXCLUSIVE,
+            options,
+        });
+        rig.start(Command::Adopt {
+            reference: "8:b".into(),
+            options,
+        });
+        rig.written();
+        rig.reply(
+            "granted",
+            &[("request_id", 1), ("token", 7), ("waited_ms", 0)],
+        );
+        rig.reply("extended", &[("request_id", 2), ("lease_ms", 3000)]);
+        rig.pass(1000);
+        assert_eq!(rig.written().len(), renewals, "{of_client:?} {of_call:?}");
+    }
+}

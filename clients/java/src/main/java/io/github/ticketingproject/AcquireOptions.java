@@ -31,9 +31,9 @@ public final class AcquireOptions {
     }
 
     /**
-     * Sets how long the ticket lasts. An explicit lease is not renewed unless you enable renewal
-     * with {@link #withAutoExtend}. By default, the lease is 30 seconds and the client renews it
-     * while you hold the ticket.
+     * Sets how soon the key is free after the program dies or is cut off. Defaults to 30 seconds.
+     * The client renews the lease while you hold the ticket, unless you turn that off with {@link
+     * #withAutoExtend}.
      *
      * @param lease a positive duration; rounded up to a whole millisecond
      * @return a modified copy of these options
@@ -70,7 +70,8 @@ public final class AcquireOptions {
     /**
      * Sets whether the client renews the lease while you hold the ticket.
      *
-     * @param autoExtend whether to renew; defaults to true unless you set a lease
+     * @param autoExtend whether to renew; defaults to true. With false, the lease is fixed, and the
+     *     ticket is lost when it ends
      * @return a modified copy of these options
      */
     public AcquireOptions withAutoExtend(boolean autoExtend) {

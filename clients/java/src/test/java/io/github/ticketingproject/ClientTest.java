@@ -47,7 +47,8 @@ class ClientTest {
                 };
         for (Duration lease = TestServer.UNIT.dividedBy(4); ; lease = lease.multipliedBy(2)) {
             try {
-                return client.withTicket(key, new AcquireOptions().withLease(lease), noting);
+                AcquireOptions fixed = new AcquireOptions().withLease(lease).withAutoExtend(false);
+                return client.withTicket(key, fixed, noting);
             } catch (TicketingException e) {
                 if (granted.get() || e.kind() != Kind.LOST) {
                     throw e;
@@ -196,9 +197,7 @@ class ClientTest {
         SilentLogger log = new SilentLogger();
         try (TicketingClient client = TestServer.shared().client().logger(log).build()) {
             AcquireOptions renewed =
-                    new AcquireOptions()
-                            .withLease(TestServer.UNIT.multipliedBy(5))
-                            .withAutoExtend(true);
+                    new AcquireOptions().withLease(TestServer.UNIT.multipliedBy(5));
             Ticket kept = client.acquire("kept", renewed);
             client.acquire("forgotten", renewed);
             TestServer.eventually(

@@ -12,7 +12,7 @@ import org.junit.jupiter.api.Test;
 /** Tests that a misbehaving executor does not break the client or affect unrelated tickets. */
 class ExecutorTest {
     private static final AcquireOptions BRIEF =
-            new AcquireOptions().withLease(TestServer.UNIT.multipliedBy(3));
+            new AcquireOptions().withLease(TestServer.UNIT.multipliedBy(3)).withAutoExtend(false);
 
     @Test
     void tasksThatBlockHoldUpNoOthers() throws Exception {

@@ -104,8 +104,7 @@ final class Programs {
     }
 
     private static void fullHeap(TicketingClient client) throws Exception {
-        AcquireOptions renewed =
-                new AcquireOptions().withLease(TestServer.UNIT).withAutoExtend(true);
+        AcquireOptions renewed = new AcquireOptions().withLease(TestServer.UNIT);
         // Renewals make the client allocate. On a busy machine, this short lease may end first.
         Ticket renewing = client.acquire("renewing", renewed);
         Ticket ticket = client.acquire("full-heap");

@@ -39,6 +39,27 @@ class CoreTest {
         assertEquals(List.of("X 2 7 30000 k"), rig.sent());
     }
 
+    /** REQ-DEFAULT-FIXED */
+    @Test
+    void aLeaseOfTheCallIsRenewedToo() {
+        rig.held(3_000L);
+        rig.pass(1_000);
+        assertEquals(List.of("X 2 7 3000 k"), rig.sent());
+    }
+
+    /** REQ-DEFAULT-FIXED */
+    @Test
+    void anAdoptedTicketIsRenewedUnlessAutoExtendIsOff() {
+        Terms terms = Terms.NONE.withLeaseMs(3_000L);
+        rig.core.adopt("7:renewed", terms, new Outcome(), rig.nowNs);
+        rig.core.adopt("8:fixed", terms.withAutoExtend(false), new Outcome(), rig.nowNs);
+        rig.sent();
+        rig.reply('X', 1L, 3_000);
+        rig.reply('X', 2L, 3_000);
+        rig.pass(1_000);
+        assertEquals(List.of("X 3 7 3000 renewed"), rig.sent());
+    }
+
     /**
      * REQ-LOST-EXPIRED REQ-SCOPE-EXPIRED: a ticket with a fixed lease is reported as lost when the
      * lease expires. Releasing it afterwards fails, although the client still sends the release
@@ -46,7 +67,7 @@ class CoreTest {
      */
     @Test
     void anUnrenewedTicketIsLostAtExpiryAndStillReleased() {
-        HeldTicket ticket = rig.held(1_000L);
+        HeldTicket ticket = rig.fixed(1_000);
         List<LostReason> heard = new ArrayList<>();
         rig.core.listen(ticket, heard::add, rig.nowNs);
         rig.pass(998);
@@ -60,7 +81,7 @@ class CoreTest {
 
     @Test
     void aReleaseAfterShutdownDoesNotHang() {
-        HeldTicket old = rig.held(1_000L);
+        HeldTicket old = rig.fixed(1_000);
         Outcome granted = new Outcome();
         Request request = rig.acquire("new", 100_000L, granted);
         rig.sent();

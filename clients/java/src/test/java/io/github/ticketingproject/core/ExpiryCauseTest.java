@@ -5,9 +5,7 @@ import static io.github.ticketingproject.wire.ConstantsGen.DROP_OPERATOR;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import io.github.ticketingproject.Key;
 import io.github.ticketingproject.core.Rig.Outcome;
-import java.util.List;
 import org.junit.jupiter.api.Test;
 
 /** Tests the cause that the error and the log line give for an expiry. */
@@ -21,28 +19,28 @@ class ExpiryCauseTest {
 
     @Test
     void aFixedLeaseIsNamedEvenIfTheProgramWasLate() {
-        HeldTicket ticket = rig.held(3_000L);
+        HeldTicket ticket = rig.fixed(3_000);
         rig.pass(9_000);
         assertLost(ticket, "(expired)" + OFF);
     }
 
     @Test
     void aPauseIsNamed() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.pass(5_299);
         assertLost(ticket, "(expired)" + late("4.2"));
     }
 
     @Test
     void anUnansweredRenewalIsNamed() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.run(3_000);
         assertLost(ticket, "(expired)" + UNCONFIRMED);
     }
 
     @Test
     void anUnansweredExtendOfAFixedLeaseIsNamed() {
-        HeldTicket ticket = rig.held(3_000L);
+        HeldTicket ticket = rig.fixed(3_000);
         rig.core.extend(ticket, 3_000, new Outcome(), rig.nowNs);
         rig.pass(9_000);
         assertLost(ticket, "(expired)" + UNCONFIRMED);
@@ -50,7 +48,7 @@ class ExpiryCauseTest {
 
     @Test
     void twoLateStepsAddUpToASixthOfTheLease() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.pass(1_250);
         rig.pass(1_994);
         assertLost(ticket, "(expired)" + late("0.5"));
@@ -58,7 +56,7 @@ class ExpiryCauseTest {
 
     @Test
     void lessThanASixthOfTheLeaseIsNotBlamed() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.pass(1_250);
         rig.pass(1_993);
         assertLost(ticket, "(expired)" + UNCONFIRMED);
@@ -66,7 +64,7 @@ class ExpiryCauseTest {
 
     @Test
     void shortDelaysDoNotAddUp() {
-        HeldTicket ticket = renewed(600);
+        HeldTicket ticket = rig.held(600L);
         rig.pass(300);
         rig.pass(398);
         assertLost(ticket, "(expired)" + UNCONFIRMED);
@@ -74,7 +72,7 @@ class ExpiryCauseTest {
 
     @Test
     void aConfirmedRenewalClearsTheLateness() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.pass(1_900);
         confirmRenewal(ticket);
         rig.run(3_000);
@@ -83,7 +81,7 @@ class ExpiryCauseTest {
 
     @Test
     void aDeadServerIsNotBlamedOnALateProgram() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         failRound();
         rig.pass(9_000);
         assertLost(ticket, "(expired)" + UNCONFIRMED);
@@ -91,7 +89,7 @@ class ExpiryCauseTest {
 
     @Test
     void aConfirmedRenewalClearsTheOutage() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         failRound();
         rig.run(500);
         rig.welcome();
@@ -102,7 +100,7 @@ class ExpiryCauseTest {
 
     @Test
     void theServersNoticeGetsTheCause() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.nowNs += 5_000 * Rig.MS;
         rig.reply('D', 7L, (byte) DROP_LEASE_OVER);
         assertLost(ticket, "(lease_over)" + late("4.0"));
@@ -110,7 +108,7 @@ class ExpiryCauseTest {
 
     @Test
     void anotherReasonGetsNoCause() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.nowNs += 5_000 * Rig.MS;
         rig.reply('D', 7L, (byte) DROP_OPERATOR);
         assertLost(ticket, "(operator)");
@@ -119,7 +117,7 @@ class ExpiryCauseTest {
 
     @Test
     void theCauseIsKnownBeforeTheTimerFires() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         assertEquals("", ticket.causeSuffix(ticket.expiresNs - 1));
         assertEquals(late("4.0"), ticket.causeSuffix(rig.nowNs + 5_000 * Rig.MS));
     }
@@ -138,7 +136,7 @@ class ExpiryCauseTest {
 
     @Test
     void aDropThatStoppedTheRenewalIsNamed() {
-        HeldTicket ticket = renewed(3_000);
+        HeldTicket ticket = rig.held(3_000L);
         rig.core.onUnreachable(ticket, rig.nowNs);
         rig.run(3_000);
         assertLost(
@@ -149,7 +147,7 @@ class ExpiryCauseTest {
 
     @Test
     void aDropIsNotBlamedForAFixedLease() {
-        HeldTicket ticket = rig.held(3_000L);
+        HeldTicket ticket = rig.fixed(3_000);
         rig.core.onUnreachable(ticket, rig.nowNs);
         rig.run(3_000);
         assertLost(ticket, "(expired)" + OFF);
@@ -159,15 +157,6 @@ class ExpiryCauseTest {
         return ": the client ran at least "
                 + seconds
                 + " s late, because the program was blocked or paused";
-    }
-
-    private HeldTicket renewed(long leaseMs) {
-        Outcome outcome = new Outcome();
-        Terms terms = Terms.NONE.withLeaseMs(leaseMs).withAutoExtend(true);
-        Request request = rig.core.acquire(List.of(Key.of("k")), terms, outcome, rig.nowNs);
-        rig.sent();
-        rig.reply('A', request.id, 7L, 0);
-        return outcome.ticket;
     }
 
     private void confirmRenewal(HeldTicket ticket) {

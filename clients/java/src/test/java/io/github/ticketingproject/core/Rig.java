@@ -252,8 +252,17 @@ final class Rig implements Effects {
 
     /** Acquires the key "k" and returns its ticket, which has token 7. */
     HeldTicket held(Long leaseMs) {
+        return granted(Terms.NONE.withLeaseMs(leaseMs));
+    }
+
+    /** Like {@link #held}, but with renewal off. */
+    HeldTicket fixed(long leaseMs) {
+        return granted(Terms.NONE.withLeaseMs(leaseMs).withAutoExtend(false));
+    }
+
+    private HeldTicket granted(Terms terms) {
         Outcome outcome = new Outcome();
-        Request request = acquire("k", leaseMs, outcome);
+        Request request = core.acquire(List.of(Key.of("k")), terms, outcome, nowNs);
         sent();
         reply('A', request.id, 7L, 0);
         return outcome.ticket;

@@ -59,12 +59,12 @@ public class CoroutineClient(
      * body throws an exception of its own, you get that exception instead. Cancelling the calling
      * coroutine cancels the body and releases the ticket.
      *
-     * @param lease how long the ticket lasts. By default, the lease is 30 seconds and is renewed
-     *   until the body finishes
+     * @param lease how soon the key is free after the program dies or is cut off. Defaults to 30
+     *   seconds
      * @param waitTimeout how long to wait for the key; 0 means no waiting. By default, there is no
      *   limit
-     * @param autoExtend whether to renew the lease automatically. Defaults to true unless you set a
-     *   lease
+     * @param autoExtend whether to renew the lease until the body finishes. Defaults to true. With
+     *   false, the lease is fixed
      */
     public suspend fun <T> withTicket(
         key: String,

@@ -20,10 +20,10 @@ import org.springframework.core.env.Environment;
  * @param secret Shared secret.
  * @param name Client name that the server shows. Defaults to the host name and process id.
  * @param keyPrefix Prefix that is added to every key.
- * @param lease Default lease. Defaults to 30 seconds.
+ * @param lease How soon a key is free after the application dies or is cut off. Defaults to 30
+ *     seconds.
  * @param waitTimeout Default wait timeout of the client's own acquire methods.
- * @param autoExtend Whether the client's own acquire methods renew leases. Defaults to true unless
- *     a lease is set.
+ * @param autoExtend Whether the client's own acquire methods renew leases. Defaults to true.
  * @param replyTimeout How long a call waits for the server's reply. Defaults to 10 seconds.
  * @param connectFor How long startup waits for a server before it fails. By default, the
  *     application starts without one.

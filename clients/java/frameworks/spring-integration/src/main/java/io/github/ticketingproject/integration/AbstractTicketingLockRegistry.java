@@ -55,7 +55,7 @@ public abstract class AbstractTicketingLockRegistry<L extends BasicTicketingLock
 
     AbstractTicketingLockRegistry(TicketingClient client, AcquireOptions options) {
         this.client = Objects.requireNonNull(client, "client");
-        renewed = options.withAutoExtend(true);
+        renewed = options.withAutoExtend(true); // The client's own default may be off.
     }
 
     abstract L create(String name);
