@@ -44,13 +44,29 @@ func TestAPingIsSentEvenWhileFramesArrive(t *testing.T) {
 func TestTheDisconnectedEndpointIsTriedLast(t *testing.T) {
 	r := newRig(t, severalHosts)
 	r.loseConnection()
-	r.welcome(wire.RoleStandalone, "")
+	r.welcome(wire.RoleLeader, "")
 	r.succeeded(r.opened)
 	r.loseConnection() // The endpoint just lost comes last.
 	r.loseConnection()
 	if want := []endpoint{hostA, hostB, hostA, hostB}; !slices.Equal(r.connects, want) {
 		t.Fatalf("got attempts %v, want %v", r.connects, want)
 	}
+}
+
+// REQ-SERVICE-SINGLE
+func TestASingleServerAmongSeveralEndpointsIsPassedOver(t *testing.T) {
+	r := newRig(t, severalHosts)
+	r.welcome(wire.RoleStandalone, "")
+	r.waits(r.opened)
+	r.welcome(wire.RoleLeader, "")
+	r.succeeded(r.opened)
+
+	r = newRig(t, severalHosts)
+	r.welcome(wire.RoleStandalone, "")
+	r.welcome(wire.RoleStandalone, "")
+	r.failedSaying(r.opened, ErrConnection, "10.0.0.2:5225: it is a single server, but the URL has several endpoints")
+
+	readyRig(t, func(s *coreSettings) { s.endpoints = []endpoint{hostA, hostA} })
 }
 
 func TestOpenFailsAfterOneRound(t *testing.T) {

@@ -74,11 +74,6 @@ func (s *service) served(by endpoint, w welcome) {
 		s.core.warn("%v belongs to another service than the one that served this client before; unless that one was"+
 			" restored, recovered or grown, a key can now have two holders, so check the URL", by)
 	}
-	if w.role == wire.RoleStandalone && s.expectsCluster {
-		s.expectsCluster = false
-		s.core.warn("the URL has several endpoints, but %v is a single server; single servers don't exclude each"+
-			" other's holders, so list only one, or the nodes of one cluster", by)
-	}
 	s.fingerprint, s.mayMove, s.leaderlessNs, s.earlierToken = w.fingerprint, false, never, s.highestToken
 	s.beginRound()
 }

@@ -1,6 +1,7 @@
 set(VECTORS ${CMAKE_CURRENT_SOURCE_DIR}/../../../spec/vectors)
 
-foreach(test core_test core_expiry_test core_sharing_test core_waiting_test identity_test vectors_test secrets_test)
+foreach(test core_test core_connecting_test core_expiry_test core_sharing_test core_waiting_test identity_test
+             vectors_test secrets_test)
   add_executable(${test} ${test}.c rig.c)
   target_link_libraries(${test} PRIVATE ticketing)
   target_compile_options(${test} PRIVATE -Wall -Wextra)

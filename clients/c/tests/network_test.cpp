@@ -63,12 +63,12 @@ TEST(a_look_up_without_addresses_is_made_again)
     while_resolving = nullptr;
 }
 
-// REQ-URL-RESOLVE: with two endpoints, the connect timeout is one second.
-TEST(a_slow_resolver_does_not_use_up_the_connect_timeout)
+// REQ-URL-RESOLVE: the connect timeout is three seconds.
+SLOW_TEST(a_slow_resolver_does_not_use_up_the_connect_timeout)
 {
     addresses = {"127.0.0.1"};
-    while_resolving = [](auto &) { std::this_thread::sleep_for(1s + unit()); };
-    Client(named_url() + ",127.0.0.1:1", shared().patient_options()).ping();
+    while_resolving = [](auto &) { std::this_thread::sleep_for(3s + unit()); };
+    Client(named_url(), shared().patient_options()).ping();
     while_resolving = nullptr;
 }
 

@@ -3,11 +3,13 @@
 #include "../src/wire/bytes.h"
 #include "check.h"
 
-void rig_begin(struct rig *rig)
+void rig_begin(struct rig *rig) { rig_begin_with_url(rig, "ticketing://10.0.0.1:5225"); }
+
+void rig_begin_with_url(struct rig *rig, const char *url)
 {
     ticketing_error error;
     memset(rig, 0, sizeof *rig);
-    CHECK(tk_parse_url("ticketing://10.0.0.1:5225", &rig->settings.target, &error) == TICKETING_OK);
+    CHECK(tk_parse_url(url, &rig->settings.target, &error) == TICKETING_OK);
     CHECK(tk_check_label("a test", rig->settings.label, &error) == TICKETING_OK);
     rig->version = 5;
     rig->role = TICKETING_ROLE_STANDALONE;
@@ -46,7 +48,7 @@ void rig_receive(struct rig *rig, const uint8_t *data, size_t size)
     free(copy);
 }
 
-void rig_welcome(struct rig *rig, uint16_t keepalive_s)
+void rig_offer_welcome(struct rig *rig, uint16_t keepalive_s)
 {
     uint8_t greeting[TICKETING_GREETING_BYTES] = {'T', 'I', 'C', 'K', 'E', 'T', 4, rig->version, 0, 255, 1, 2, 3};
     tk_put(greeting + sizeof greeting - 8, rig->nonce, 8);
@@ -62,6 +64,11 @@ void rig_welcome(struct rig *rig, uint16_t keepalive_s)
     tk_server_proof(&welcome, rig->settings.secret, strlen(rig->settings.secret), greeting, hello + 16, proof);
     memcpy(frame + 6 + TICKETING_FINGERPRINT_BYTES, proof, sizeof proof);
     rig_receive(rig, frame, sizeof frame);
+}
+
+void rig_welcome(struct rig *rig, uint16_t keepalive_s)
+{
+    rig_offer_welcome(rig, keepalive_s);
     CHECK(tk_is_ready(rig->core));
 }
 

@@ -20,9 +20,12 @@ struct rig {
 
 /* Creates a core and starts connecting. The server does not respond yet. */
 void rig_begin(struct rig *rig);
+void rig_begin_with_url(struct rig *rig, const char *url);
 /* Closes the core and frees all resources. */
 void rig_end(struct rig *rig);
-/* Completes the core's pending connection by sending the server's greeting and welcome frame. */
+/* Sends the server's greeting and welcome frame to the core's pending connection. */
+void rig_offer_welcome(struct rig *rig, uint16_t keepalive_s);
+/* Like rig_offer_welcome(), but checks that the core accepts the server. */
 void rig_welcome(struct rig *rig, uint16_t keepalive_s);
 
 /* Each of these functions sends one server frame to the core. `id` is that of the request. */

@@ -6,7 +6,7 @@
 // REQ-URL-SPACE
 TEST(white_space_around_a_url_is_ignored)
 {
-    std::string url = " ticketing://127.0.0.1:1 , 127.0.0.1:" + shared().port() + "\r\n";
+    std::string url = " " + shared().url() + " , 127.0.0.1:" + shared().port() + "\r\n";
     Client(url, shared().patient_options()).ping();
     setenv("TICKETING_URL", url.c_str(), 1);
     Client({}, shared().patient_options()).ping();

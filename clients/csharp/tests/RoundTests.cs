@@ -39,6 +39,39 @@ namespace Ticketing.Tests
             Assert.Matches("gave up connecting: .*reset by peer", warnings.Single().Text);
         }
 
+        // REQ-SERVICE-SINGLE
+        [Fact]
+        public void SingleServersFailIfTheUrlHasSeveralEndpoints()
+        {
+            var rig = new Rig("192.0.2.1,192.0.2.2");
+            rig.Connect();
+            Assert.False(rig.Opened.Task.IsCompleted);
+            rig.Connect();
+            Assert.Equal(ErrorKind.Connection, Rig.Error(rig.Opened).Kind);
+            Assert.Matches("2.1:1: it is a single server, but the URL has several endpoints.*2.2:1: it is a single server",
+                           Rig.Error(rig.Opened).Message);
+        }
+
+        // REQ-SERVICE-SINGLE
+        [Fact]
+        public void ASingleServerIsPassedOverForACluster()
+        {
+            var rig = new Rig("192.0.2.1,192.0.2.2");
+            rig.Connect();
+            Assert.Equal("192.0.2.2", rig.Dialled.Last());
+            rig.Connect(RoleLeader, "192.0.2.2:1", slot: 0);
+            Assert.True(rig.Opened.Task.IsCompletedSuccessfully);
+        }
+
+        [Fact]
+        public void ASingleServerMayHaveSeveralAddresses()
+        {
+            var rig = new Rig("locks");
+            rig.Resolve("192.0.2.1", "192.0.2.2");
+            rig.Connect();
+            Assert.True(rig.Opened.Task.IsCompletedSuccessfully);
+        }
+
         // REQ-CONNECT-EXTRA REQ-CONNECT-SILENT
         [Theory]
         [InlineData(ClientExtraRoundsMax, true)]

@@ -268,6 +268,29 @@ test("REQ-CONN-VERSION: without a common version, connecting fails before the he
   assert.match(message, /no common version: the server speaks 4 to 4, this client 5$/);
 });
 
+test("REQ-SERVICE-SINGLE: among several endpoints, a single server counts as failed", () => {
+  const rig = new Rig(TWO).open();
+  for (const _ of TWO.endpoints) {
+    rig.greet();
+    rig.welcome({ role: c.ROLE_STANDALONE });
+  }
+  assert.equal(rig.opened.kind, "connection");
+  for (const endpoint of TWO.endpoints) {
+    assert.match(rig.opened.error.message, new RegExp(`${endpoint}: it is a single server`));
+  }
+});
+
+test("REQ-SERVICE-SINGLE: a single server gets no request, and the next endpoint is used", () => {
+  const rig = new Rig(TWO).open();
+  rig.acquire("k");
+  rig.greet();
+  rig.welcome({ role: c.ROLE_STANDALONE, fingerprint: Buffer.alloc(32, 1) });
+  assert.deepEqual([rig.names(), rig.connects], [[], [`${A}`, `${B}`]]);
+  rig.greet(4, 5, 0);
+  rig.welcome({ role: c.ROLE_LEADER });
+  assert.deepEqual([rig.names(), rig.warnings()], [["acquire"], []]);
+});
+
 test("REQ-CONN-FINGERPRINT: only a server with the pinned fingerprint is accepted", () => {
   const pin = Buffer.alloc(32, 1);
   const other = new Rig({ fingerprint: pin }).open();

@@ -71,7 +71,7 @@ test("REQ-ALIVE-STOPPED: a late timer is allowed for only once", () => {
 });
 
 test("a single server gets no scout", () => {
-  const rig = new Rig({ endpoints: [A, B] }).ready(2);
+  const rig = new Rig().ready(2);
   rig.pass(5999);
   assert.deepEqual(rig.connects, [`${A}`]);
 });

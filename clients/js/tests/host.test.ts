@@ -49,7 +49,7 @@ test("REQ-CONNECT-LAZY: a client can be created while no server answers", async 
 });
 
 test("REQ-URL-SPACE REQ-URL-EMPTY: white space around a URL is ignored", async () => {
-  const url = ` ticketing://127.0.0.1:1 , 127.0.0.1:${server.port}\r\n`;
+  const url = ` ticketing://127.0.0.1:${server.port} , 127.0.0.1:${server.port}\r\n`;
   await (await connect(url, { connectForMs: LONG_MS })).close();
   using _ = variables({ TICKETING_URL: url, TICKETING_SECRET_FILE: " " });
   await (await connect({ connectForMs: LONG_MS })).close();

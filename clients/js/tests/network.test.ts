@@ -32,9 +32,8 @@ test("REQ-URL-FORMS: the client connects over a Unix socket", async () => {
   await assert.rejects(gone, /unix:.*(no such socket|connection refused)/);
 });
 
-test("REQ-URL-RESOLVE REQ-CONNECT-ORDER: names are resolved, endpoints tried in order", async (t) => {
-  const server = shared;
-  await takeOne({ url: `ticketing://localhost:1,localhost:${server.port}` });
+test("REQ-URL-RESOLVE: names are resolved", async (t) => {
+  await takeOne({ url: `ticketing://localhost:${shared.port}` });
   t.mock.method(dns, "lookup", () =>
     Promise.reject(Object.assign(new Error(), { code: "ENOTFOUND" })),
   );

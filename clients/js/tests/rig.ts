@@ -12,7 +12,7 @@ import type { HeldTicket } from "../src/core/tickets.js";
 import { Endpoint } from "../src/core/urls.js";
 import type { TicketingError } from "../src/errors.js";
 import type { Key, TicketingEvent } from "../src/events.js";
-import { GREETING_MAGIC } from "../src/wire/constants_gen.js";
+import { GREETING_MAGIC, ROLE_LEADER, ROLE_STANDALONE } from "../src/wire/constants_gen.js";
 import { serverProof } from "../src/wire/handshake.js";
 import { decodeRequest, encodeReply, type Fields } from "./server_side.js";
 
@@ -222,7 +222,8 @@ export class Rig {
     const hello = this.sent().find(({ name }) => name === "hello");
     assert.ok(hello !== undefined, "no hello was sent");
     const nonce = hello.fields.client_nonce as Uint8Array;
-    const { role = 0, keepaliveS = 60, fingerprint = Buffer.alloc(32) } = options;
+    const usualRole = this.core.settings.endpoints.length > 1 ? ROLE_LEADER : ROLE_STANDALONE;
+    const { role = usualRole, keepaliveS = 60, fingerprint = Buffer.alloc(32) } = options;
     const leader = Buffer.from(options.leader ?? "");
     const secret =
       options.secret === undefined ? this.core.settings.secret : Buffer.from(options.secret);

@@ -93,14 +93,18 @@ def test_a_job_that_works_in_long_steps_keeps_its_lock(run: Callable[..., Any]) 
 
 
 def test_a_client_connects_between_blocking_steps(url: str, run: Callable[..., Any]) -> None:
-    """REQ-HOST-TURNS REQ-HOST-STALL: with two endpoints, it has a second for the greeting."""
+    """REQ-HOST-TURNS REQ-HOST-STALL: with two endpoints, it has a second for the greeting.
+
+    Only the welcome shows that a server is a single one, so that error means a whole handshake.
+    """
 
     async def main() -> None:
         both = f"{url},{url.replace('127.0.0.1', 'localhost')}"
         opening = asyncio.ensure_future(ticketing.connect(both))
         while not opening.done():
             await step(0.7)
-        await opening.result().close()
+        first_failure = str(opening.exception()).split(";")[0]
+        assert "it is a single server" in first_failure
 
     run(main())
 

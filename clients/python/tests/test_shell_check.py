@@ -95,10 +95,8 @@ def test_a_healthy_server_gets_a_row_and_grants_one_key(server: ServerThread) ->
     assert server.counters().tickets == 0
 
 
-def test_a_wrong_endpoint_fails_although_ping_passes(server: ServerThread, refusing: str) -> None:
-    url = f"{server.url},{refusing}"
-    assert finish(url, "ping").returncode == 0
-    done = finish(url, "check")
+def test_a_wrong_endpoint_fails_beside_one_that_works(server: ServerThread, refusing: str) -> None:
+    done = finish(f"{server.url},{refusing}", "check")
     assert done.returncode == 69
     assert ["FAILED" in line for line in done.stdout.splitlines()] == [False, False, True, False]
     assert f"{refusing}: connection refused" in done.stderr
@@ -120,12 +118,15 @@ def test_two_single_servers_are_separate_services(server: ServerThread, check: C
     assert problem.startswith(f"{address_of(server)} and {address_of(other)} are separate services")
 
 
-def test_one_server_under_two_names_is_one_service(
+def test_a_single_server_under_two_names_fails_as_it_does_for_clients(
     server: ServerThread, check: Check, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """REQ-SERVICE-SINGLE"""
     monkeypatch.setattr(survey, "resolve", lambda _: ["127.0.0.1", "127.0.0.1"])
     code, found = check(f"{server.url},alias:{server.address[1]}")
-    assert code == 0
+    (problem,) = found["problems"]
+    assert code == 69
+    assert problem.startswith(f"{address_of(server)} is a single server, but the URL has several")
     assert sorted(column(found, "grant")) == ["held", "released"]
     assert [ms is not None for ms in column(found, "lookup_ms")] == [False, True]
 

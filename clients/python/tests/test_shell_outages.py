@@ -19,13 +19,7 @@ from ticketing._cli.requests import RunRequest
 from ticketing._options import Options
 from ticketing._wire import constants_gen as c
 from ticketing_conformance.polling import eventually
-from ticketing_server.testing import (
-    ServerProcess,
-    ServerThread,
-    free_ports,
-    make_certificates,
-    running_cluster,
-)
+from ticketing_server.testing import ServerProcess, ServerThread, make_certificates, running_cluster
 from waiting import LONG
 
 OLD, NEW = "the-old-secret-is-long-enough", "the-new-secret-is-long-enough"
@@ -90,11 +84,15 @@ def test_a_follower_prolongs_the_attempts_unless_a_wait_bounds_them(
     assert seconds - 1.5 <= (rig.now - began) / S <= seconds
 
 
-def test_the_clients_warnings_reach_stderr(server: ServerThread) -> None:
+@pytest.mark.parametrize(
+    "line", ["ping", pytest.param("run k -n -q -E 0 -- echo ran", marks=pytest.mark.slow)]
+)
+def test_a_url_with_two_single_servers_is_refused(server: ServerThread, line: str) -> None:
     """REQ-SERVICE-SINGLE"""
-    url = f"{server.url},127.0.0.1:{free_ports(1)[0]}"
-    assert "single server" in finish(url, "run", "k", "--", "true").stderr
-    assert "single server" in finish(url, "ping").stderr
+    with ServerThread() as other:
+        done = finish(f"{server.url},{other.url}", *line.split())
+    assert (done.returncode, done.stdout) == (69, "")
+    assert "it is a single server, but the URL has several endpoints" in done.stderr
 
 
 @contextmanager

@@ -20,6 +20,25 @@ module Ticketing
       assert_equal [['extend', { request_id: 2, token: 7, lease_ms: 30_000, key: 'k' }]], sent
     end
 
+    # REQ-SERVICE-SINGLE
+    def test_among_several_endpoints_a_single_server_counts_as_failed
+      start('ticketing://one:1,two:2')
+      @core.open(call = Call.new, @now)
+      2.times { connect(role: Constants::ROLE_STANDALONE) }
+      error = outcome(call)
+      assert_instance_of ConnectionError, error
+      assert_match(/one:1: it is a single server.*two:2: it is a single server/, error.message)
+    end
+
+    def test_a_single_server_gets_no_request_and_the_next_endpoint_is_used
+      start('ticketing://one:1,two:2')
+      acquire
+      connect(role: Constants::ROLE_STANDALONE)
+      assert_empty sent
+      connect(role: Constants::ROLE_LEADER)
+      assert_equal [['acquire'], 'two:2', []], [sent.map(&:first), @core.link.endpoint.to_s, warnings]
+    end
+
     # REQ-DEFAULT-FIXED
     def test_only_auto_extend_turns_renewal_off
       [[{}, { lease: 3 }, true], [{ lease: 3 }, {}, true], [{}, { lease: 3, auto_extend: false }, false],

@@ -33,6 +33,12 @@ module Ticketing
       ready.pop
     RUBY
 
+    # Lets the single test server stand in for a cluster, whose URL can have a name that was never looked up.
+    ANY_ENDPOINTS = <<~RUBY
+      require 'ticketing'
+      Ticketing.const_get(:Service).prepend(Module.new { def expects_cluster? = false })
+    RUBY
+
     # Holds keys in nested blocks. At a second for each key, the exit would outlast the test's patience.
     NESTED = <<~RUBY.freeze
       def hold(client, key, count = #{(2 * TestServer::PATIENCE_S).ceil}, &last)
@@ -173,7 +179,7 @@ module Ticketing
     def test_an_exit_looks_up_a_name_that_it_needs_to_release
       TestProxy.open do |proxy|
         url = "ticketing://127.0.0.1:#{proxy.port},localhost:#{URI(TestServer.shared.url).port}"
-        run_program(CLEANING_WORKER, url:, first: '$stderr.reopen(File::NULL)') do |_, output|
+        run_program(CLEANING_WORKER, url:, first: "$stderr.reopen(File::NULL)\n#{ANY_ENDPOINTS}") do |_, output|
           assert_equal("cleaning up\n", with_timeout { output.gets })
           proxy.close
         end

@@ -134,6 +134,13 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
         return NULL;
     }
     link->rounds.is_welcomed = true;
+    if (welcome->code == TICKETING_ROLE_STANDALONE && settings->target.count > 1) {
+        error = tk_error(TICKETING_CONNECTION,
+                         "it is a single server, but the URL has several endpoints; single servers don't exclude each"
+                         " other's holders, so list only one, or the nodes of one cluster");
+        tk_link_close_with_error(link, &error, now_ns, event);
+        return NULL;
+    }
     if (!tk_service_admits(&link->service, welcome->fingerprint, welcome->code, now_ns)) {
         link->names->is_trusted = false; /* Only fresh addresses may move the client. */
         error = tk_error(TICKETING_CONNECTION, "it belongs to another service than this client's");

@@ -54,14 +54,6 @@ void tk_service_on_connected(struct tk_core *core)
                "%s belongs to another service than the one that served this client before; unless that one was"
                " restored, recovered or grown, a key can now have two holders, so check the URL",
                tk_format_endpoint(&link->endpoint).text);
-    if (link->welcome.role == TICKETING_ROLE_STANDALONE && core->settings->target.count > 1 &&
-        !service->has_warned_of_single) {
-        service->has_warned_of_single = true;
-        tk_log(core, TICKETING_LOG_WARNING,
-               "the URL has several endpoints, but %s is a single server; single servers don't exclude each"
-               " other's holders, so list only one, or the nodes of one cluster",
-               tk_format_endpoint(&link->endpoint).text);
-    }
     memcpy(service->fingerprint, link->welcome.fingerprint, sizeof service->fingerprint);
     service->is_known = true;
     service->may_move = false;

@@ -8,7 +8,7 @@ struct tk_core;
 
 /* The cluster or single server that last served the client. */
 struct tk_service {
-    bool is_known, may_move, has_warned_of_single;
+    bool is_known, may_move;
     uint8_t fingerprint[TICKETING_FINGERPRINT_BYTES];
     bool met_other, met_own, met_own_leader; /* in this round */
     bool has_guessed;                        /* the round relied on kept addresses, and may have missed this service */

@@ -136,6 +136,11 @@ namespace Ticketing.Core
         private LinkEvent? OnWelcome(Welcome welcome, long nowNs)
         {
             rounds.IsWelcomed = true;
+            if (welcome.Role == RoleStandalone && Service.ExpectsCluster)
+            {
+                return DropConnection("it is a single server, but the URL has several endpoints; single servers don't " +
+                                      "exclude each other's holders, so list only one, or the nodes of one cluster", nowNs);
+            }
             if (!Service.Admits(welcome, nowNs))
             {
                 core.Names.IsTrusted = false; // Only fresh addresses may move the client.

@@ -9,7 +9,6 @@ namespace Ticketing.Core
     internal sealed class Service
     {
         private readonly ClientCore core;
-        private bool expectsCluster;
         private byte[]? fingerprint;
         private bool mayMove;
 
@@ -27,8 +26,11 @@ namespace Ticketing.Core
         internal Service(ClientCore core)
         {
             this.core = core;
-            expectsCluster = core.Settings.Endpoints.Distinct().Count() > 1;
+            ExpectsCluster = core.Settings.Endpoints.Distinct().Count() > 1;
         }
+
+        /// <summary>Whether the URL has several endpoints, which only a cluster can have.</summary>
+        internal bool ExpectsCluster { get; }
 
         /// <summary>Whether this round relied on kept addresses, and so may have missed its own service.</summary>
         internal bool HasGuessed { get; set; }
@@ -73,12 +75,6 @@ namespace Ticketing.Core
             {
                 core.Warn($"{endpoint} belongs to another service than the one that served this client before; unless that " +
                           "one was restored, recovered or grown, a key can now have two holders, so check the URL");
-            }
-            if (welcome.Role == RoleStandalone && expectsCluster)
-            {
-                expectsCluster = false;
-                core.Warn($"the URL has several endpoints, but {endpoint} is a single server; single servers don't exclude " +
-                          "each other's holders, so list only one, or the nodes of one cluster");
             }
             (fingerprint, mayMove, leaderlessNs, earlierToken) = (welcome.Fingerprint, false, Deadlines.Never, highestToken);
             (met, HasGuessed) = (default, false);

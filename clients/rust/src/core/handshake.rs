@@ -12,7 +12,7 @@ use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
     error, CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES,
     GREETING_BYTES, PROTOCOL_VERSION, REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME,
-    ROLE_FOLLOWER, ROLE_LEADER, ROLE_UNKNOWN,
+    ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN,
 };
 use crate::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
 use crate::wire::replies::{check_error_code, check_welcome, frame_size, Reply};
@@ -231,6 +231,11 @@ impl LinkContext<'_> {
             Err(error) => return self.close_with_error(error, now_ns),
         };
         link.rounds.welcomed = true;
+        if link.welcome.role == ROLE_STANDALONE && link.service.expects_cluster {
+            let reason = "it is a single server, but the URL has several endpoints; single servers don't \
+                          exclude each other's holders, so list only one, or the nodes of one cluster";
+            return self.drop_connection(reason, now_ns);
+        }
         if !link.service.admits(&link.welcome, now_ns) {
             link.names.is_trusted = false; // Only fresh addresses may move the client.
             return self

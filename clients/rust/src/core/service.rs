@@ -3,15 +3,14 @@
 use super::effects::Effect;
 use super::handshake::Welcomed;
 use super::requests::NS_PER_MS;
-use crate::wire::constants_gen::{
-    CLIENT_MOVE_WAIT_MS, FINGERPRINT_BYTES, ROLE_STANDALONE, ROLE_UNKNOWN,
-};
+use crate::wire::constants_gen::{CLIENT_MOVE_WAIT_MS, FINGERPRINT_BYTES, ROLE_UNKNOWN};
 use tracing::Level;
 
 /// Remembers which cluster or single server last served the client.
 #[derive(Default)]
 pub(super) struct Service {
-    expects_cluster: bool,
+    /// Whether the URL has several endpoints.
+    pub(super) expects_cluster: bool,
     fingerprint: Option<[u8; FINGERPRINT_BYTES]>,
     may_move: bool,
     /// Since when the nodes of this service have known no leader.
@@ -90,13 +89,6 @@ impl Service {
             let text = format!(
                 "{address} belongs to another service than the one that served this client before; unless that one \
                  was restored, recovered or grown, a key can now have two holders, so check the URL"
-            );
-            effects.push(Effect::Log(Level::WARN, text));
-        }
-        if welcome.role == ROLE_STANDALONE && std::mem::take(&mut self.expects_cluster) {
-            let text = format!(
-                "the URL has several endpoints, but {address} is a single server; single servers don't exclude each \
-                 other's holders, so list only one, or the nodes of one cluster"
             );
             effects.push(Effect::Log(Level::WARN, text));
         }

@@ -92,7 +92,7 @@ def _judge(rows: list[Row]) -> tuple[list[TicketingError], list[str]]:
             warnings.append(text)
         else:
             problems.append(type(row.error)(text))
-    if text := _separate_services(rows):
+    if text := _separate_services(rows) or _single_among_several(rows):
         problems.append(ConnectionFailedError(text))
     if not problems and not any(row.grant == "released" for row in rows):
         problems.append(ConnectionFailedError(f"no address granted the key: {_why_no_grant(rows)}"))
@@ -138,6 +138,17 @@ def _separate_services(rows: list[Row]) -> str:
     if len(by_fingerprint) > 1:
         names = " and ".join(by_fingerprint.values())
         return f"{names} are separate services: their fingerprints differ; {_TWO_HOLDERS}"
+    return ""
+
+
+def _single_among_several(rows: list[Row]) -> str:
+    listed = {row.endpoint for row in rows if row.named_by is None}
+    singles = [row for row in rows if row.welcome and row.welcome.role == c.ROLE_STANDALONE]
+    if singles and len(listed) > 1:
+        return (
+            f"{_name(singles[0])} is a single server, but the URL has several endpoints, so clients"
+            " refuse it; list only one server, or the nodes of one cluster"
+        )
     return ""
 
 

@@ -28,7 +28,9 @@ module Ticketing
     CONNECTED = %i[resolving connecting hello_sent leaderless ready].freeze
     KEEPALIVE_ECHO = 0
     KEEPALIVE = Wire::Frames.ping(KEEPALIVE_ECHO).freeze
-    private_constant :CONNECTED, :KEEPALIVE_ECHO, :KEEPALIVE
+    SINGLE_SERVER = "it is a single server, but the URL has several endpoints; single servers don't exclude each " \
+                    "other's holders, so list only one, or the nodes of one cluster"
+    private_constant :CONNECTED, :KEEPALIVE_ECHO, :KEEPALIVE, :SINGLE_SERVER
 
     attr_reader :serial, :endpoint, :outgoing, :service
     # Whether any request was answered on this connection. If so, the next back-off delay is
@@ -403,6 +405,8 @@ module Ticketing
     def on_welcome(welcome, now_ns)
       @welcome = welcome
       @rounds.welcomed = true
+      return drop_connection(SINGLE_SERVER, now_ns) if welcome.role == ROLE_STANDALONE && @service.expects_cluster?
+
       unless @service.admits(welcome, now_ns)
         @names.trusted = false # Only fresh addresses may move the client.
         return drop_connection("it belongs to another service than this client's", now_ns)

@@ -11,10 +11,14 @@ module Ticketing
 
     def initialize(core)
       @core = core
-      @expects_cluster = core.settings.endpoints.size > 1
       @highest_token = 0
       @earlier_token = 0 # The highest token of all earlier connections.
       @leaderless_ns = NEVER # Since when the nodes of this service have known no leader.
+    end
+
+    # Whether the URL has several endpoints, which only the nodes of a cluster can share.
+    def expects_cluster?
+      @core.settings.endpoints.size > 1
     end
 
     # Records a welcome, and returns whether the client may use or follow its node.
@@ -53,11 +57,6 @@ module Ticketing
       if @fingerprint && @fingerprint != welcome.fingerprint
         @core.log(:warn, "#{endpoint} belongs to another service than the one that served this client before; unless " \
                          'that one was restored, recovered or grown, a key can now have two holders, so check the URL')
-      end
-      if welcome.role == ROLE_STANDALONE && @expects_cluster
-        @expects_cluster = false
-        @core.log(:warn, "the URL has several endpoints, but #{endpoint} is a single server; single servers don't " \
-                         "exclude each other's holders, so list only one, or the nodes of one cluster")
       end
       @fingerprint = welcome.fingerprint
       @may_move = false

@@ -17,6 +17,24 @@ fn a_round_goes_over_the_endpoints_and_names_each_error() {
     assert!(rig.closed);
 }
 
+/// REQ-SERVICE-SINGLE
+#[test]
+fn a_single_server_among_several_endpoints_is_passed_over() {
+    let mut rig = Rig::new(vec![host("a"), host("b")]);
+    rig.welcome(0, b"");
+    assert!(rig.outcomes.is_empty());
+    rig.welcome(1, b"");
+    assert!(matches!(rig.outcomes.pop_front(), Some((_, Ok(_)))));
+
+    let mut rig = Rig::new(vec![host("a"), host("b")]);
+    rig.welcome(0, b"");
+    rig.welcome(0, b"");
+    let error = rig.failed_open();
+    let reason = "b:5225: it is a single server, but the URL has several endpoints";
+    assert_eq!(error.kind(), Kind::Connection);
+    assert!(error.text().contains(reason), "{error}");
+}
+
 /// REQ-CONN-VERSION
 #[test]
 fn a_server_without_version_5_gets_no_hello() {

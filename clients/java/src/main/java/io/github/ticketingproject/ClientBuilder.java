@@ -69,7 +69,7 @@ public final class ClientBuilder {
      * ticketing://127.0.0.1:5225}.
      *
      * @param url {@code ticketing://host:port,host:port}, {@code ticketings://…} for TLS, or {@code
-     *     ticketing+unix:///path}
+     *     ticketing+unix:///path}. Several endpoints must be the nodes of one cluster
      * @return this builder
      */
     public ClientBuilder url(String url) {

@@ -12,7 +12,7 @@ import java.util.Set;
 /** Keeps a client with one service, because two services don't exclude each other's holders. */
 final class Service {
     private final Effects effects;
-    private boolean expectsCluster;
+    private final boolean expectsCluster;
 
     /** The fingerprint of the node that last served the client, or null. */
     private byte[] fingerprint;
@@ -38,6 +38,11 @@ final class Service {
     Service(List<Endpoint> endpoints, Effects effects) {
         this.effects = effects;
         expectsCluster = Set.copyOf(endpoints).size() > 1;
+    }
+
+    /** Returns whether the URL has several endpoints, which only a cluster's nodes may be. */
+    boolean expectsCluster() {
+        return expectsCluster;
     }
 
     /** Records a welcome, and returns whether the client may use or follow its node. */
@@ -91,15 +96,6 @@ final class Service {
                             + " belongs to another service than the one that served this client"
                             + " before; unless that one was restored, recovered or grown, a key can"
                             + " now have two holders, so check the URL");
-        }
-        if (welcome.role() == ROLE_STANDALONE && expectsCluster) {
-            expectsCluster = false;
-            effects.log(
-                    Level.WARNING,
-                    "the URL has several endpoints, but "
-                            + endpoint
-                            + " is a single server; single servers don't exclude each other's"
-                            + " holders, so list only one, or the nodes of one cluster");
         }
         fingerprint = welcome.fingerprint();
         mayMove = false;

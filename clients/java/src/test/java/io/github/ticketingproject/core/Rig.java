@@ -14,6 +14,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.function.Consumer;
+import java.util.stream.Stream;
 
 /** Runs a core with a scripted server and a clock that the test controls. */
 final class Rig implements Effects {
@@ -60,7 +61,9 @@ final class Rig implements Effects {
         welcome();
     }
 
-    /** Creates a core that has begun to connect to a host. */
+    /**
+     * Creates a core that has begun to connect to a host, or to several with commas between them.
+     */
     Rig(String host) {
         this(host, 0);
     }
@@ -71,11 +74,12 @@ final class Rig implements Effects {
 
     Rig(String host, long connectForMs, boolean hasRandomId) {
         this.host = host;
-        Endpoint endpoint = new Endpoint(host, 1, null);
+        List<Endpoint> endpoints =
+                Stream.of(host.split(",")).map(one -> new Endpoint(one, 1, null)).toList();
         core =
                 new Core(
                         new Settings(
-                                List.of(endpoint),
+                                endpoints,
                                 CLIENT_ID,
                                 hasRandomId,
                                 new byte[16],
