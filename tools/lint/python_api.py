@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import griffe
+
+from tools.release.accepted_breaks import BREAK_PREFIX, EXIT_BREAKS
 
 Member = griffe.Object | griffe.Alias
 
@@ -35,7 +38,7 @@ def breakages(
         if name in after.members and after[name].is_alias
     ]
     lines = {
-        found.explain()
+        _in_words(found)
         for pair in pairs
         for found in griffe.find_breaking_changes(*pair)
         if not _base_is_still_inherited(found)
@@ -43,6 +46,11 @@ def breakages(
     if values:
         lines.update(line for pair in pairs for line in _changed_values(*pair))
     return sorted(lines)
+
+
+def _in_words(found: griffe.Breakage) -> str:
+    """Describe a breakage without its file and line, which change with every edit."""
+    return re.sub(r"\x1b\[\d+m", "", found.explain()).split(": ", 1)[1]
 
 
 def _base_is_still_inherited(found: griffe.Breakage) -> bool:
@@ -85,7 +93,9 @@ def main() -> None:
     )
     given = parser.parse_args()
     found = breakages(given.released, given.current, given.public, values=not given.ignore_values)
-    sys.exit("\n".join(found) or 0)
+    for line in found:
+        print(f"{BREAK_PREFIX}{line}")
+    sys.exit(EXIT_BREAKS if found else 0)
 
 
 if __name__ == "__main__":

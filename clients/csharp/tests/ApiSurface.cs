@@ -20,9 +20,9 @@ namespace Ticketing.Tests
                 .ToArray();
             Assert.NotEqual(0, before.Length);
             foreach (var line in breaks)
-                Console.WriteLine(line);
-            Console.WriteLine($"{before.Intersect(now).Count()} passed, {breaks.Length} failed, 0 skipped");
-            Environment.Exit(breaks.Length == 0 ? 0 : 1);
+                Console.WriteLine($"break: {line}");
+            Console.WriteLine($"{before.Length} facts checked");
+            Environment.Exit(breaks.Length == 0 ? 0 : 3);
         }
 
         private static IEnumerable<string> Lines(Assembly assembly) =>

@@ -72,18 +72,13 @@ function describe(folder) {
 
 const released = describe(join(process.argv[2], "clients/js"));
 const today = describe(root);
-// Releases gave the TLS files different types, and only `any` serves the programs of both.
-const widened = (line) => line.replace(/^(TlsOptions\.\w+File): .*/, "$1: any");
-// `ErrorOptions` is the same type, but its name is unknown to targets before ES2022.
-const spelledOut = (line) => line.replace(/: ErrorOptions$/, ": { cause?: unknown; }");
 const breaks = [...released.offers]
-  .filter((line) => !today.offers.has(spelledOut(widened(line))))
+  .filter((line) => !today.offers.has(line))
   .map((line) => `gone: ${line}`);
 for (const [demand, owner] of today.demands) {
   if (released.offers.has(owner) && !released.demands.has(demand))
     breaks.push(`newly required: ${demand}`);
 }
-console.log(
-  [...breaks, `${released.offers.size} facts checked, ${breaks.length} broken`].join("\n"),
-);
-process.exitCode = breaks.length > 0 ? 1 : 0;
+for (const line of breaks) console.log(`break: ${line}`);
+console.log(`${released.offers.size} facts checked`);
+process.exitCode = breaks.length > 0 ? 3 : 0;

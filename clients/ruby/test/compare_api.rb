@@ -38,4 +38,5 @@ def api(folder)
 end
 
 missing = api(ARGV.fetch(0)) - api(File.expand_path('..', __dir__))
-abort "These parts of the released API are missing:\n#{missing.join("\n")}" if missing.any?
+missing.each { |line| puts "break: missing: #{line}" }
+exit 3 if missing.any?
