@@ -92,7 +92,7 @@ def _leave(
         for program in programs:
             for client in ("new", "idle", "waiting", "holder"):
                 program.open(client, cluster.url)
-            program.acquire("holder", "held", "held", lease_ms=LEASE_MS, auto_extend=1)
+            program.acquire("holder", "held", "held", lease_ms=LEASE_MS)
             program.acquire("waiting", "held", "waiter", lease_ms=LONG_MS, detach=1)
         leader = cluster.leader()
         # A client that has just heard from the leader notices last. The waiting one hears last

@@ -329,6 +329,20 @@ def test_the_leader_is_found_by_its_name(server: ServerThread, tmp_path: Path) -
         assert found() == "10.0.0.7:8080\n"
 
 
+def test_a_cooldown_outlasts_its_program_and_then_ends(
+    server: ServerThread, tmp_path: Path
+) -> None:
+    def output(program: str) -> str:
+        return start(program, server, tmp_path).communicate(timeout=LONG)[0]
+
+    assert output(recipe("cooldown")) == "sending a reminder\n"
+    assert "within the last minute" in output(recipe("cooldown"))
+    brief = recipe("cooldown").replace('7", lease=60', f'8", lease={TIME_SCALE}')
+    assert output(brief) == "sending a reminder\n"
+    with ticketing.sync.connect(server.url, secret=SECRET) as client:
+        client.acquire("reminders/8", wait_timeout=LONG / 2).release()
+
+
 def test_a_client_records_what_it_held(server: ServerThread) -> None:
     command = [sys.executable, "-c", recipe("history")]
     done = subprocess.run(

@@ -18,7 +18,6 @@ _PART = re.compile(r"(<!-- languages: .*? -->\n)(.*?)(<!-- end of languages -->)
 COLUMNS = {
     "blocking": "sync",
     "asynchronous": "async",
-    "renews leases by itself": "renewal",
     "client certificates": "mtls",
     "Unix sockets": "unix",
 }
