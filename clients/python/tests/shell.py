@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import IO
 
 import ticketing.sync
 from ticketing._cli.signals import IGNORED_BY_PYTHON
@@ -77,14 +78,15 @@ class Run:
         """Wait until the command has started."""
         self.command = int(self.read_line())
 
-    def read_line(self) -> str:
-        """Return the command's next line of output, or "" at the end of its output."""
-        assert self.process.stdout is not None
+    def read_line(self, pipe: IO[str] | None = None) -> str:
+        """Return the next line of standard output or of `pipe`, or "" at its end."""
+        pipe = pipe or self.process.stdout
+        assert pipe is not None
         line = b""
         # Read byte by byte, because `select` doesn't see what a buffer has read ahead.
         while True:
-            assert select.select([self.process.stdout], [], [], 2 * LONG)[0], f"stuck at {line!r}"
-            if (byte := os.read(self.process.stdout.fileno(), 1)) in (b"", b"\n"):
+            assert select.select([pipe], [], [], 2 * LONG)[0], f"stuck at {line!r}"
+            if (byte := os.read(pipe.fileno(), 1)) in (b"", b"\n"):
                 return line.decode()
             line += byte
 
@@ -194,6 +196,11 @@ def processes() -> list[tuple[int, int, int]]:
 def parent_of(pid: int) -> int:
     """Return the process id of a process's parent."""
     return next(parent for found, parent, _ in processes() if found == pid)
+
+
+def is_alive(pid: int) -> bool:
+    """Return whether a process exists and is not a zombie."""
+    return any(found == pid for found, _, _ in processes())
 
 
 def is_group_alive(group: int) -> bool:

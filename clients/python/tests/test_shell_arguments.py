@@ -45,8 +45,8 @@ def test_all_options_of_run_are_parsed() -> None:
 
 def test_the_short_options_of_flock_are_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHELL", "/bin/zsh")
-    assert parse(["run", "-n", "-E", "1", "k", "-c", "a | b"]) == parse(
-        ["run", "k", "--no-wait", "--conflict-exit-code", "1", "--", "/bin/zsh", "-c", "a | b"]
+    assert parse(["run", "-n", "-o", "-E", "1", "k", "-c", "a | b"]) == parse(
+        shlex.split("run k --no-wait --close --conflict-exit-code 1 -- /bin/zsh -c 'a | b'")
     )
     monkeypatch.delenv("SHELL")
     assert parse(["run", "-w", ".5", "k", "-c", "a"]) == parse(
@@ -59,6 +59,7 @@ def test_the_fast_parser_for_run_agrees_with_argparse() -> None:
         *("a", "b a", "-n", "--no-wait", "-w 2", "--wait=1m", "-E 0", "--conflict-exit-code 9"),
         *("--lease 2s", "--lease 1ms", "--at-least 3", "--kill-after=4", "--kill-after", "-h=1"),
         *("-c x", "--command -x", "-- y -n", "-s", "-x", "--limit 2", "--quiet", "--at-most 1h"),
+        *("-o", "--close"),
     ]
     lines = [f"run {' '.join(chosen)}".split() for chosen in itertools.product(parts, repeat=3)]
     read = [(words, request) for words in lines if (request := plain_run(words))]

@@ -114,8 +114,8 @@ def test_all_descendants_end_if_the_lease_can_not_be_renewed() -> None:
         assert started.survivors() == []
 
 
-def test_background_processes_survive_a_normal_exit(server: ServerThread) -> None:
-    with job(server.url, rest="exit 3") as started:
+def test_with_close_background_processes_survive_a_normal_exit(server: ServerThread) -> None:
+    with job(server.url, "--close", rest="exit 3") as started:
         assert started.run.process.wait(LONG) == 3
         assert started.survivors_under_next_holder() == started.workers
 

@@ -9,7 +9,7 @@ import sys
 from contextlib import closing, suppress
 
 import pytest
-from shell import CTRL_C, TICKETING, open_bash, processes, started
+from shell import CTRL_C, TICKETING, is_alive, open_bash, started
 from waiting import assert_empty
 
 pytestmark = pytest.mark.skipif(
@@ -21,10 +21,6 @@ SCRIPTS = {
     "stubborn": "trap '' INT QUIT TERM; echo up $$; exec sleep 600",
     "careful": "trap 'echo tidying; exec sleep 600' TERM; sleep 600 & echo up $$; wait",
 }
-
-
-def is_alive(pid):
-    return any(found == pid for found, _, _ in processes())
 
 
 @pytest.fixture
@@ -116,9 +112,9 @@ def test_a_daemon_beside_the_worker_is_spared(server, screen, run, next_process,
 
 
 @pytest.mark.parametrize(("before", "key"), [("", ""), ("trap '' INT;", CTRL_C)])
-def test_a_job_that_was_not_interrupted_leaves_its_worker(screen, run, next_process, before, key):
+def test_a_job_that_was_not_interrupted_spares_its_worker(screen, run, next_process, before, key):
     run("sh sleeper & read line", before=before)
     worker = next_process()
     screen.type(f"{key}\n")
-    screen.expect("prompt> ")
+    screen.expect("waiting for them")
     assert is_alive(worker)

@@ -34,6 +34,7 @@ complete -c ticketing -n '__ticketing_uses run acquire' -s n -l no-wait -d 'Give
 complete -c ticketing -n '__ticketing_uses run acquire' -x -s E -l conflict-exit-code -d 'If not obtained'
 complete -c ticketing -n '__ticketing_uses run acquire extend' -x -l lease -d 'Time until others get the key'
 complete -c ticketing -n '__ticketing_uses run' -x -s c -l command -d 'Run this line with the shell'
+complete -c ticketing -n '__ticketing_uses run' -s o -l close -d 'Do not wait for background processes'
 complete -c ticketing -n '__ticketing_uses run' -x -l at-least -d 'Keep the key for at least this long'
 complete -c ticketing -n '__ticketing_uses run' -x -l at-most -d 'End the command after this long'
 complete -c ticketing -n '__ticketing_uses run' -x -l kill-after -d 'Time between SIGTERM and SIGKILL'

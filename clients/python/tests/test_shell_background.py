@@ -1,0 +1,193 @@
+"""Tests that the processes which a command leaves in the background keep its key."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+
+import pytest
+import shell
+import ticketing.sync
+from shell import (
+    CTRL_C,
+    CTRL_Z,
+    TICKETING,
+    Run,
+    Screen,
+    is_alive,
+    is_stopped,
+    open_bash,
+    running,
+    started,
+)
+from ticketing_conformance.polling import eventually
+from ticketing_server.testing import ServerProcess, ServerThread
+from waiting import LONG, UNIT, assert_empty, revoke
+
+pytestmark = pytest.mark.skipif(
+    sys.platform != "linux" or not shutil.which("bash"), reason="needs Linux and bash"
+)
+NOTICE = "background processes"
+# The step ends when the test closes its input, so it can't outlive the test.
+STEP = "sh -c 'trap \"\" TERM; echo $$; exec cat <&3 >/dev/null 2>&1'"
+WITHOUT_SUBREAPER = (
+    "from ticketing._cli import descendants, main;"
+    " descendants._set_process_option = lambda *_: False; exit(main.main())"
+)
+
+
+@contextmanager
+def left_behind(
+    url: str, *options: str, wrapper: str = "", rest: str = ""
+) -> Iterator[tuple[Run, int]]:
+    """Run a command that exits before its step. Yield the run and the step's process id."""
+    script = f"exec 3<&0; {wrapper} {STEP} & {rest}"
+    with running(url, "k", "--kill-after", "100ms", *options, script=script) as run:
+        step = int(run.read_line())
+        eventually(lambda: not os.path.exists(f"/proc/{run.command}"))
+        yield run, step
+
+
+def wait_for_notice(run: Run) -> None:
+    assert NOTICE in run.read_line(run.process.stderr)
+
+
+@pytest.mark.parametrize(("wrapper", "code"), [("", 0), ("nohup", 3), ("timeout 600", 0)])
+def test_the_key_is_held_until_the_step_ends(server: ServerThread, wrapper: str, code: int) -> None:
+    with left_behind(server.url, "--quiet", wrapper=wrapper, rest=f"exit {code}") as (run, step):
+        wait_for_notice(run)
+        assert (server.counters().tickets, is_alive(step)) == (1, True)
+        assert run.end() == (code, "")
+    assert server.counters().tickets == 0
+
+
+def test_other_systems_wait_for_the_commands_group(
+    server: ServerThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shell, "COMMAND", (sys.executable, "-c", WITHOUT_SUBREAPER))
+    with left_behind(server.url) as (run, _):
+        wait_for_notice(run)
+        assert server.counters().tickets == 1
+        assert run.end() == (0, "")
+    assert server.counters().tickets == 0
+
+
+@pytest.mark.parametrize(("options", "wrapper"), [(["-o"], ""), (["--close"], ""), ([], "setsid")])
+def test_close_and_a_daemon_release_at_once(
+    server: ServerThread, options: list[str], wrapper: str
+) -> None:
+    with left_behind(server.url, *options, wrapper=wrapper) as (run, step):
+        assert run.process.wait(LONG) == 0
+        assert (server.counters().tickets, is_alive(step)) == (0, True)
+
+
+def test_a_step_that_becomes_a_daemon_later_releases_the_key(server: ServerThread) -> None:
+    script = f"exec 3<&0; (read go <&3; exec setsid {STEP}) &"
+    with running(server.url, "k", script=script) as run:
+        wait_for_notice(run)
+        print(file=run.process.stdin, flush=True)
+        assert run.process.wait(LONG) == 0
+        assert is_alive(int(run.read_line()))
+
+
+def send(number: int) -> Callable[[Run, ServerThread], None]:
+    return lambda run, _: run.process.send_signal(number)
+
+
+def take_away(_: Run, server: ServerThread) -> None:
+    with ticketing.sync.connect(server.url) as client:
+        (holder,) = client.inspect("k").holders
+    revoke(server, "k", holder.token)
+
+
+@pytest.mark.parametrize(
+    ("end", "code"),
+    [
+        pytest.param(send(signal.SIGTERM), -signal.SIGTERM, id="term"),
+        pytest.param(send(signal.SIGINT), -signal.SIGINT, id="int"),
+        pytest.param(send(signal.SIGKILL), -signal.SIGKILL, id="kill"),
+        pytest.param(take_away, 76, id="lost"),
+    ],
+)
+def test_a_run_that_is_cut_short_ends_the_step_and_fails_but_spares_a_daemon(
+    server: ServerThread, end: Callable[[Run, ServerThread], None], code: int
+) -> None:
+    with left_behind(server.url, rest=f"setsid {STEP} &") as (run, first):
+        both = (first, int(run.read_line()))
+        step, daemon = sorted(both, key=lambda pid: os.getsid(pid) == pid)
+        wait_for_notice(run)
+        end(run, server)
+        assert run.process.wait(LONG) == code
+        assert_empty(server)
+        assert (is_alive(step), is_alive(daemon)) == (False, True)
+
+
+@pytest.mark.slow
+def test_at_most_ends_the_step(server: ServerThread) -> None:
+    with left_behind(server.url, "--at-most", str(2 * UNIT)) as (run, step):
+        assert run.process.wait(LONG) == 124
+        assert not is_alive(step)
+        assert "ending the background processes" in run.end()[1]
+
+
+@pytest.mark.slow
+def test_the_step_is_ended_if_the_lease_can_not_be_renewed() -> None:
+    with ServerProcess() as own, left_behind(own.url, "--lease", str(3 * UNIT)) as (run, step):
+        own.kill()
+        assert run.process.wait(LONG) == 76
+        assert not is_alive(step)
+
+
+@contextmanager
+def typed(server: ServerThread, folder: Path, line: str, step: str) -> Iterator[tuple[Screen, int]]:
+    """Type a line whose `{}` is a run that leaves a step behind, and wait for the notice."""
+    (folder / "step").write_text(f"echo up $$; {step}")
+    (folder / "job").write_text("sh step &")
+    with closing(open_bash(server.url)) as screen:
+        run = f"{TICKETING} run k --kill-after 100ms -- sh job"
+        screen.type(f"cd {folder}; {line.format(run)}\n")
+        pid = started(screen)
+        try:
+            screen.expect(NOTICE)
+            yield screen, pid
+        finally:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+
+
+# The command has the terminal from its start, except in the last line.
+LINES = ["{}", "bash -c '{}; echo went on'", "bash -c '{} </dev/null; echo went on'"]
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_ctrl_z_pauses_the_step_and_ctrl_c_ends_it(
+    server: ServerThread, tmp_path: Path, line: str
+) -> None:
+    with typed(server, tmp_path, line, "exec sleep 600") as (screen, step):
+        screen.type(CTRL_Z)
+        screen.expect("(?s)Stopped.*prompt> ")
+        eventually(lambda: is_stopped(step))
+        assert server.counters().tickets == 1
+        screen.type("fg\n")
+        screen.expect("ticketing[^\n]*\n")
+        eventually(lambda: not is_stopped(step))
+        screen.wait_until_idle()
+        screen.type(CTRL_C)
+        assert "went on" not in screen.expect("(?s).*prompt> ")
+        assert not is_alive(step)
+        screen.type("echo code $?\n")
+        screen.expect("code 130\r")
+
+
+@pytest.mark.parametrize("line", LINES[1:])
+def test_the_step_can_prompt(server: ServerThread, tmp_path: Path, line: str) -> None:
+    os.mkfifo(tmp_path / "go")
+    with typed(server, tmp_path, line, ": <go; read a </dev/tty; echo 1$a") as (screen, _):
+        (tmp_path / "go").write_text("")
+        screen.type("one\n")
+        screen.expect("(?s)1one.*went on.*prompt> ")
