@@ -18,6 +18,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
+import java.util.function.UnaryOperator;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLSocketFactory;
 
@@ -54,15 +55,9 @@ public final class ClientBuilder {
     private Long clientId;
     private byte[] seed;
 
-    private final Environment environment;
+    private Environment environment = new Environment(System::getenv);
 
-    ClientBuilder() {
-        this(new Environment(System::getenv));
-    }
-
-    ClientBuilder(Environment environment) {
-        this.environment = environment;
-    }
+    ClientBuilder() {}
 
     /**
      * Sets the server URL. Defaults to {@code TICKETING_URL}, falling back to {@code
@@ -114,7 +109,8 @@ public final class ClientBuilder {
 
     /**
      * Sets a prefix that is added to every key sent to the server. It counts towards the 128-byte
-     * limit. Tickets report their keys without the prefix.
+     * limit. Tickets report their keys without the prefix. The client never takes its prefix from
+     * {@code TICKETING_KEY_PREFIX}, but logs a warning if that variable is set and differs.
      *
      * @param keyPrefix up to 127 bytes of UTF-8
      * @return this builder
@@ -311,6 +307,18 @@ public final class ClientBuilder {
     }
 
     /**
+     * Sets where the client reads its environment variables, such as {@code TICKETING_URL}.
+     * Defaults to {@link System#getenv(String)}.
+     *
+     * @param variables a function that returns a variable's value, or null if it is unset
+     * @return this builder
+     */
+    public ClientBuilder environment(UnaryOperator<String> variables) {
+        environment = new Environment(Objects.requireNonNull(variables, "variables"));
+        return this;
+    }
+
+    /**
      * Sets the client id, for deterministic tests. By default, the id is random.
      *
      * @param clientId any number
@@ -400,8 +408,7 @@ public final class ClientBuilder {
 
     private ConnectedClient create() {
         String fallback = "ticketing://127.0.0.1:" + ConstantsGen.DEFAULT_PORT;
-        Urls.Target target =
-                Urls.parse(url != null ? url : environment.text("TICKETING_URL", fallback));
+        Urls.Target target = Urls.parse(Objects.requireNonNullElse(givenUrl(), fallback));
         Log log = new Log(logger);
         Supplier<SSLSocketFactory> tls = tls(target.tls(), log);
         byte[] given = secret;
@@ -409,7 +416,13 @@ public final class ClientBuilder {
         Transport transport = new Transport(tls, tlsContext == null, tlsServerName, secrets);
         EventHook hook = onEvent == null ? null : new EventHook(onEvent, log);
         Driver driver = new Driver(settings(target), transport, resolver, log, hook, onFatalError);
+        environment.warnOfOtherPrefix(new String(keyPrefix, StandardCharsets.UTF_8), log);
         return new ConnectedClient(driver, executor, keyPrefix.length > 0);
+    }
+
+    /** Returns the URL from the option or the variable, or null if neither has one. */
+    private String givenUrl() {
+        return url != null ? url : environment.text("TICKETING_URL", null);
     }
 
     /** Returns the supplier of a socket factory for each connection, or null without TLS. */
@@ -449,6 +462,7 @@ public final class ClientBuilder {
         random.nextBytes(drawn);
         return new Settings(
                 target.endpoints(),
+                givenUrl() == null,
                 clientId != null ? clientId : random.nextLong(),
                 clientId == null,
                 seed != null ? seed : drawn,

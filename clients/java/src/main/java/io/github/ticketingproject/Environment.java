@@ -1,6 +1,7 @@
 package io.github.ticketingproject;
 
 import io.github.ticketingproject.core.Arguments;
+import java.lang.System.Logger.Level;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.InvalidPathException;
 import java.nio.file.Path;
@@ -46,6 +47,19 @@ record Environment(UnaryOperator<String> variables) {
         return secretVariable().isEmpty()
                 ? "TICKETING_SECRET_FILE " + file
                 : "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE";
+    }
+
+    /** Warns if TICKETING_KEY_PREFIX suggests other keys than the client will use. */
+    void warnOfOtherPrefix(String keyPrefix, Log log) {
+        String value = variables.apply("TICKETING_KEY_PREFIX");
+        if (value != null && !value.isEmpty() && !value.equals(keyPrefix)) {
+            String text =
+                    "TICKETING_KEY_PREFIX is %s, but this client's key prefix is %s; the client"
+                            + " doesn't read that variable, so pass its value as keyPrefix()";
+            log.write(
+                    Level.WARNING,
+                    text.formatted(Arguments.shown(value), Arguments.shown(keyPrefix)));
+        }
     }
 
     private String secretVariable() {

@@ -34,7 +34,7 @@ class SettingsTest {
     @TempDir Path folder;
 
     static ClientBuilder builder(Map<String, String> variables) {
-        return new ClientBuilder(new Environment(variables::get)).logger(new SilentLogger());
+        return TicketingClient.builder().environment(variables::get).logger(new SilentLogger());
     }
 
     private static void assertSays(String part, TicketingException error) {
@@ -58,6 +58,40 @@ class SettingsTest {
         Urls.Target target = Urls.parse("ticketing://127.0.0.1");
         assertTrue(builder(Map.of()).settings(target).hasRandomId());
         assertFalse(builder(Map.of()).clientId(0).settings(target).hasRandomId());
+    }
+
+    /** REQ-URL-UNSET */
+    @Test
+    void theUrlIsUnsetOnlyWithoutTheOptionAndTheVariable() {
+        String url = "ticketing://unused";
+        Urls.Target target = Urls.parse(url);
+        assertTrue(builder(Map.of("TICKETING_URL", " ")).settings(target).isUrlUnset());
+        assertFalse(builder(Map.of("TICKETING_URL", url)).settings(target).isUrlUnset());
+        assertFalse(builder(Map.of()).url(url).settings(target).isUrlUnset());
+    }
+
+    /** REQ-URL-PREFIXVARIABLE */
+    @Test
+    void aPrefixVariableThatDiffersIsAWarning() throws Exception {
+        String warning =
+                "TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"\"; the client"
+                        + " doesn't read that variable, so pass its value as keyPrefix()";
+        assertEquals(1, logOfNewClient("staging/", "").count(warning));
+        assertEquals(1, logOfNewClient("a/ ", "a/").count("is \"a/ \", but"));
+        assertEquals(0, logOfNewClient("é/", "é/").count("TICKETING_KEY_PREFIX"));
+        assertEquals(0, logOfNewClient("", "a/").count("TICKETING_KEY_PREFIX"));
+    }
+
+    private static SilentLogger logOfNewClient(String variable, String prefix) throws Exception {
+        SilentLogger log = new SilentLogger();
+        ClientBuilder builder =
+                builder(Map.of("TICKETING_KEY_PREFIX", variable)).url("ticketing://unused");
+        try (TicketingClient client = builder.keyPrefix(prefix).logger(log).buildLazy()) {
+            ((ConnectedClient) client).driver().log(System.Logger.Level.WARNING, "the last line");
+            TestServer.eventually(
+                    "the logger has every line", () -> log.count("the last line") == 1);
+        }
+        return log;
     }
 
     /** REQ-URL-SECRET REQ-URL-EMPTY REQ-ERROR-NOSECRET */

@@ -171,7 +171,8 @@ public final class Arguments {
         return keys.stream().map(key -> shown(key.toString())).collect(Collectors.joining(", "));
     }
 
-    static String shown(String text) {
+    /** Puts a text in quotation marks for use in a message. */
+    public static String shown(String text) {
         StringBuilder shown = new StringBuilder("\"");
         text.codePoints()
                 .forEach(

@@ -5,6 +5,7 @@ import java.util.List;
 /**
  * The core's configuration. All values have already been validated.
  *
+ * @param isUrlUnset whether the endpoint is the default address, because nothing gave a URL
  * @param hasRandomId whether the library chose the client id, which the first greeting then changes
  * @param secretSource where the secret comes from, as an error says it
  * @param fingerprint the required cluster fingerprint, or null to accept any cluster
@@ -12,6 +13,7 @@ import java.util.List;
  */
 public record Settings(
         List<Endpoint> endpoints,
+        boolean isUrlUnset,
         long clientId,
         boolean hasRandomId,
         byte[] seed,

@@ -77,6 +77,7 @@ final class Replayer {
         Settings settings =
                 new Settings(
                         endpoints,
+                        /* isUrlUnset= */ false,
                         /* clientId= */ 42,
                         /* hasRandomId= */ false,
                         /* seed= */ "x".repeat(16).getBytes(US_ASCII),

@@ -73,6 +73,16 @@ final class Rig implements Effects {
     }
 
     Rig(String host, long connectForMs, boolean hasRandomId) {
+        this(host, connectForMs, hasRandomId, false);
+        open();
+    }
+
+    /** Creates a core that has no URL, and has not begun to connect to its default address. */
+    static Rig withoutUrl() {
+        return new Rig("10.0.0.1", 0, false, true);
+    }
+
+    private Rig(String host, long connectForMs, boolean hasRandomId, boolean isUrlUnset) {
         this.host = host;
         List<Endpoint> endpoints =
                 Stream.of(host.split(",")).map(one -> new Endpoint(one, 1, null)).toList();
@@ -80,6 +90,7 @@ final class Rig implements Effects {
                 new Core(
                         new Settings(
                                 endpoints,
+                                isUrlUnset,
                                 CLIENT_ID,
                                 hasRandomId,
                                 new byte[16],
@@ -93,6 +104,9 @@ final class Rig implements Effects {
                                 true,
                                 true),
                         this);
+    }
+
+    void open() {
         core.open(opened, nowNs);
     }
 
