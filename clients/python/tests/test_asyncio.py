@@ -257,46 +257,6 @@ def test_close_fails_waiting_acquires(server: ServerThread) -> None:
     assert_empty(server)
 
 
-def test_garbage_collected_tickets_and_clients_are_logged(
-    server: ServerThread, caplog: pytest.LogCaptureFixture
-) -> None:
-    """REQ-SCOPE-DESTRUCTOR REQ-TICKET-REACH: a garbage-collected ticket is released."""
-
-    async def main() -> None:
-        client = await ticketing.connect(server.url)
-        await client.acquire("k")
-        gc.collect()
-        async with client.acquire("k", wait_timeout=LONG):
-            assert "released the ticket for 'k' because it has no owner" in caplog.text
-        await client.acquire("k")
-        await asyncio.sleep(0)  # The loop holds a reference to its current step.
-        del client
-        gc.collect()
-        await asyncio.to_thread(assert_empty, server)
-        assert "dropped without close" in caplog.text
-
-    run(main)
-
-
-def test_a_grant_that_nobody_receives_is_released(server: ServerThread) -> None:
-    """REQ-TICKET-REACH: a ticket granted to an abandoned task is released.
-
-    `asyncio.wait` times out without cancelling the task, and the program keeps no reference to the
-    task.
-    """
-
-    async def main() -> None:
-        async with ticketing.connect(server.url) as client:
-            async with client.acquire("k"):
-                await asyncio.wait([asyncio.create_task(client.acquire("k"))], timeout=0.01)
-            gc.collect()
-            async with client.acquire("k", wait_timeout=LONG):
-                pass
-
-    run(main)
-    assert_empty(server)
-
-
 @pytest.mark.slow
 def test_a_running_block_keeps_its_unnamed_ticket(server: ServerThread) -> None:
     """REQ-TICKET-REACH: a running body keeps its ticket, even if no variable names it."""

@@ -24,7 +24,7 @@ def test_a_lazy_client_reports_in_the_context_of_its_creation(server, monkeypatc
 
         def sink(level, text):
             record(level)
-            if "no owner" in text or "has ended" in text:
+            if "dropped the ticket" in text or "has ended" in text:
                 warnings.put_nowait(text)
 
         monkeypatch.setattr(log, "sink", sink)

@@ -483,3 +483,29 @@ def test_a_ticket_expires_on_the_client_before_it_does_on_the_server() -> None:
                 if ticket.state is TicketState.HELD:
                     assert rig.now < begin + lease_ms * MS
                 assert ticket.expires_ns < begin + lease_ms * MS
+
+
+def test_a_forgotten_ticket_is_neither_renewed_nor_released() -> None:
+    """REQ-TICKET-REACH: the work that the ticket protects may still be running."""
+    rig = Rig().ready(keepalive_s=3600)
+    ticket = rig.hold("k", lease=30, auto=True)
+    rig.core.forget(ticket)
+    rig.at(29.9)
+    assert (rig.sent(), ticket.state) == ([], TicketState.HELD)
+    rig.at(0.1)
+    assert (rig.sent(), ticket.state) == ([], TicketState.LOST)
+    dropped, lost = rig.warnings()
+    assert dropped.startswith("the program dropped the ticket for 'k' without releasing it")
+    assert lost.endswith("its lease ended after the program had dropped it")
+
+
+def test_a_renewal_in_flight_is_a_forgotten_tickets_last() -> None:
+    """REQ-TICKET-REACH"""
+    rig = Rig().ready(keepalive_s=3600)
+    ticket = rig.hold("k", lease=30, auto=True)
+    rig.at(10)
+    _, renewal = only(rig.sent())
+    rig.core.forget(ticket)
+    rig.reply("extended", request_id=renewal["request_id"], lease_ms=30_000)
+    rig.at(30)
+    assert (rig.sent(), ticket.state) == ([], TicketState.LOST)

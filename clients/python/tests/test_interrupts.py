@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dis
 import itertools
 import random
 import signal
@@ -39,6 +40,16 @@ def assert_free(client: ticketing.sync.Client, moment: object) -> None:
         pytest.fail(f"interrupted at {moment}: the key is still held")
 
 
+def returns_a_ticket(frame: types.FrameType) -> bool:
+    """Return whether the frame is at the `return` that passes a ticket to its caller.
+
+    CPython runs no signal handler there, and no `try` statement can cover it.
+    """
+    code = frame.f_code
+    is_return = dis.opname[code.co_code[frame.f_lasti]] == "RETURN_VALUE"
+    return is_return and code.co_name in ("call", "_ticket_of", "_acquire", "acquire")
+
+
 class Tracer:
     """A trace function that raises Interrupt on the n-th trace event in the client's code."""
 
@@ -52,6 +63,8 @@ class Tracer:
         if frame.f_code.co_filename not in OWN_FILES or frame.f_code.co_name == "__del__":
             return None
         frame.f_trace_opcodes = True
+        if returns_a_ticket(frame):
+            return self
         self._left -= 1
         if self._left == 0:
             self.moment = f"{frame.f_code.co_qualname}:{frame.f_lineno} ({event})"

@@ -126,3 +126,18 @@ def test_limits_are_passed_on(server: ServerThread) -> None:
                     pass
 
     asyncio.run(main())
+
+
+def test_an_interrupt_between_the_spans_releases_the_ticket(
+    server: ServerThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """REQ-STOP-CLEAN: an exporter may block, so Ctrl-C can well arrive in it."""
+
+    def interrupt(_spans: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(EXPORTER, "export", interrupt)
+    with ticketing.sync.connect(server.url) as client:
+        with pytest.raises(KeyboardInterrupt), otel.acquire_sync(client, "a"):
+            pytest.fail("the block began")
+        assert client.inspect("a").holder_count == 0

@@ -284,20 +284,6 @@ def test_closed_clients_leak_no_threads_or_descriptors(server: ServerThread) -> 
     assert_empty(server)
 
 
-def test_garbage_collected_tickets_are_released(
-    server: ServerThread, caplog: pytest.LogCaptureFixture
-) -> None:
-    """REQ-TICKET-REACH: a ticket that is no longer referenced is released automatically.
-
-    This happens on the client's next call, or within 1 s.
-    """
-    with ticketing.sync.connect(server.url) as client:
-        client.acquire("k")
-        client.acquire("k", wait_timeout=LONG)
-        assert_empty(server)
-    assert "released the ticket for 'k' because it has no owner" in caplog.text
-
-
 def test_an_exit_stack_enters_tickets_too(server: ServerThread) -> None:
     """Tickets can be used with `ExitStack`.
 

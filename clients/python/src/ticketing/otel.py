@@ -11,7 +11,7 @@ created inside the block are its children.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
 from opentelemetry import trace
@@ -20,6 +20,7 @@ from ticketing._core.arguments import Duration, Forever, check_exclusive
 from ticketing._core.keys import Key
 from ticketing._interfaces import ClientLike, SyncClientLike, SyncTicketLike, TicketLike
 from ticketing._options import __version__
+from ticketing.errors import TicketingError
 
 __all__ = ["acquire", "acquire_sync"]
 
@@ -67,20 +68,28 @@ def acquire_sync(
     shared: bool = False,
 ) -> Iterator[SyncTicketLike]:
     """Like `acquire`, but for a blocking client and a `with` block."""
-    with _span("acquire", keys, trace.SpanKind.CLIENT) as span:
-        sharing = _sharing(keys, limit, shared)
-        if len(keys) == 1:
-            ticket = client.acquire(
-                keys[0], lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend, **sharing
-            )
-        else:
-            ticket = client.acquire_set(
-                keys, lease=lease, wait_timeout=wait_timeout, auto_extend=auto_extend
-            )
-        span.set_attribute("ticketing.token", ticket.token)
-    with _span("hold", keys, trace.SpanKind.INTERNAL) as span, ticket:
-        span.set_attribute("ticketing.token", ticket.token)
-        yield ticket
+    options: dict[str, Any] = {
+        "lease": lease,
+        "wait_timeout": wait_timeout,
+        "auto_extend": auto_extend,
+    }
+    unentered: SyncTicketLike | None = None
+    try:
+        with _span("acquire", keys, trace.SpanKind.CLIENT) as span:
+            options |= _sharing(keys, limit, shared)
+            if len(keys) == 1:
+                ticket = unentered = client.acquire(keys[0], **options)
+            else:
+                ticket = unentered = client.acquire_set(keys, **options)
+            span.set_attribute("ticketing.token", ticket.token)
+        with _span("hold", keys, trace.SpanKind.INTERNAL) as span, ticket:
+            unentered = None
+            span.set_attribute("ticketing.token", ticket.token)
+            yield ticket
+    finally:
+        if unentered is not None:  # an interrupt came between the spans, as one was being exported
+            with suppress(TicketingError):
+                unentered.release()
 
 
 def _sharing(keys: tuple[Key, ...], limit: int | None, shared: bool) -> dict[str, Any]:
