@@ -14,15 +14,18 @@ import java.util.Optional;
 import org.junit.jupiter.api.Test;
 
 class FakesTest {
+    private static final long FIRST_TOKEN = 1_800_000_000_000_000_001L;
+
     @Test
     void aFakeClientLocksAmongItsCallers() throws Exception {
         FakeClient client = new FakeClient();
         try (Ticket ticket = client.acquire("a")) {
             assertEquals(Optional.empty(), client.tryAcquire("a"));
             assertTrue(ClientTest.fails(Kind.TIMEOUT, () -> client.acquire("a")).endedByServer());
-            assertEquals(1, ticket.token());
+            assertEquals(FIRST_TOKEN, ticket.token());
+            assertEquals(Duration.ofSeconds(30), ticket.lease());
         }
-        assertEquals(2, client.acquireAsync("a").get().token());
+        assertEquals(FIRST_TOKEN + 1, client.acquireAsync("a").get().token());
         client.close();
         assertEquals(Optional.of(LostReason.CLOSED), client.tickets().get(1).lostReason());
         ClientTest.fails(Kind.CLOSED, client::ping);
@@ -44,8 +47,8 @@ class FakesTest {
                 ticket -> {
                     write(tokens, ticket.token());
                 });
-        assertEquals(1, token);
-        assertEquals(List.of(2L, 3L), tokens);
+        assertEquals(FIRST_TOKEN, token);
+        assertEquals(List.of(FIRST_TOKEN + 1, FIRST_TOKEN + 2), tokens);
         assertTrue(client.tickets().stream().noneMatch(FakeTicket::isHeld));
     }
 

@@ -27,8 +27,13 @@ import java.util.stream.Stream;
  * A fake client that needs no server. Its locks are not shared with other instances, and it never
  * waits for a key. Acquiring a key without room for another holder fails immediately, with the kind
  * {@code HELD} if the timeout is 0 and {@code TIMEOUT} otherwise.
+ *
+ * <p>Its tokens count up from 1,800,000,000,000,000,001. They are as large as real ones, so a test
+ * fails if it keeps one in a 32-bit column or a double.
  */
 public final class FakeClient implements TicketingClient {
+    private static final long FIRST_TOKEN = 1_800_000_000_000_000_001L;
+
     private final List<FakeTicket> tickets = new ArrayList<>();
     private boolean isClosed;
 
@@ -87,7 +92,7 @@ public final class FakeClient implements TicketingClient {
                         : TicketingException.timeoutEndedByServer(text);
             }
         }
-        return enter(new FakeTicket(tickets.size() + 1, sorted, sorted, limit, options));
+        return enter(new FakeTicket(FIRST_TOKEN + tickets.size(), sorted, sorted, limit, options));
     }
 
     private static boolean hasRoom(List<Holder> holders, OptionalInt limit) {
