@@ -1,6 +1,7 @@
 package io.github.ticketingproject;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -255,6 +256,21 @@ class ClientTest {
         fails(Kind.CLOSED, () -> closed.acquire("closed"));
         fails(Kind.LOST, ticket::release);
         assertEquals(Optional.of(LostReason.CLOSED), ticket.lostReason());
+    }
+
+    /** REQ-ERROR-OUTAGE */
+    @Test
+    void aTimedTryFailsInAnOutage() throws Exception {
+        Duration brief = Duration.ofMillis(1);
+        try (Relay relay = new Relay(TestServer.shared());
+                TicketingClient client = relay.client().build()) {
+            relay.cut();
+            assertFalse(
+                    fails(Kind.TIMEOUT, () -> client.tryAcquire("outage", brief)).endedByServer());
+            var tried = client.tryAcquireAsync("outage", brief, new AcquireOptions());
+            Throwable cause = assertThrows(ExecutionException.class, tried::get).getCause();
+            assertEquals(Kind.TIMEOUT, assertInstanceOf(TicketingException.class, cause).kind());
+        }
     }
 
     @Test

@@ -50,8 +50,6 @@ public suspend fun ClientBuilder.connect(): CoroutineClient =
 public class CoroutineClient(
     public val java: TicketingClient,
 ) {
-    // Limit and shared are in overloads, because compiled programs link to the shorter signatures.
-
     /**
      * Acquires a key, runs the body, and releases the ticket.
      *
@@ -65,18 +63,6 @@ public class CoroutineClient(
      *   limit
      * @param autoExtend whether to renew the lease until the body finishes. Defaults to true. With
      *   false, the lease is fixed
-     */
-    public suspend fun <T> withTicket(
-        key: String,
-        lease: Duration? = null,
-        waitTimeout: Duration? = null,
-        autoExtend: Boolean? = null,
-        body: suspend CoroutineScope.(CoroutineTicket) -> T,
-    ): T = acquire(key, lease, waitTimeout, autoExtend).hold(body)
-
-    /**
-     * Like the other [withTicket], but for a semaphore or a reader.
-     *
      * @param limit how many tickets may hold the key at once, from 1 to 65,534
      * @param shared whether to hold the key together with other readers; a plain acquire is the
      *   writer. A reader has no limit
@@ -95,14 +81,6 @@ public class CoroutineClient(
      * Acquires a key, waiting if necessary, and returns a ticket, which you must release. The
      * options are the same as for [withTicket].
      */
-    public suspend fun acquire(
-        key: String,
-        lease: Duration? = null,
-        waitTimeout: Duration? = null,
-        autoExtend: Boolean? = null,
-    ): CoroutineTicket = acquireKeys(listOf(Key.of(key)), lease, waitTimeout, autoExtend)
-
-    /** Acquires a key as a semaphore or a reader. The options are the same as for [withTicket]. */
     public suspend fun acquire(
         key: String,
         lease: Duration? = null,
@@ -142,14 +120,7 @@ public class CoroutineClient(
     ): CoroutineTicket =
         java.acquireKeysAsync(keys, acquireOptions(lease, waitTimeout, autoExtend)).ticket()
 
-    /** Acquires a key if it is currently free. Returns null if it is already held. */
-    public suspend fun tryAcquire(
-        key: String,
-        lease: Duration? = null,
-        autoExtend: Boolean? = null,
-    ): CoroutineTicket? = tryAcquire(key, lease, autoExtend, null, false)
-
-    /** Acquires a key as a semaphore or a reader. Returns null if that would need a wait. */
+    /** Like [acquire], but returns null instead of waiting for the key. */
     public suspend fun tryAcquire(
         key: String,
         lease: Duration? = null,
@@ -164,18 +135,9 @@ public class CoroutineClient(
             ?.let(::CoroutineTicket)
 
     /**
-     * Like [acquire], but returns null if the key is not granted within [waitTimeout], even if no
-     * server answered. To tell an outage from a held key, call [acquire] and check
-     * [TicketingException.endedByServer].
+     * Like [acquire], but returns null if a server ends the wait after [waitTimeout]. If no server
+     * answers, the call fails with a `TIMEOUT` error, or with `CONNECTION` if [waitTimeout] is 0.
      */
-    public suspend fun acquireOrNull(
-        key: String,
-        waitTimeout: Duration,
-        lease: Duration? = null,
-        autoExtend: Boolean? = null,
-    ): CoroutineTicket? = acquireOrNull(key, waitTimeout, lease, autoExtend, null, false)
-
-    /** Like the other [acquireOrNull], but for a semaphore or a reader. */
     public suspend fun acquireOrNull(
         key: String,
         waitTimeout: Duration,
@@ -187,7 +149,7 @@ public class CoroutineClient(
         try {
             acquire(key, lease, waitTimeout, autoExtend, limit, shared)
         } catch (e: TicketingException) {
-            if (e.isTimeout) null else throw e
+            if (e.endedByServer()) null else throw e
         }
 
     /** Takes ownership of a ticket handed over by another client, and extends its lease. */

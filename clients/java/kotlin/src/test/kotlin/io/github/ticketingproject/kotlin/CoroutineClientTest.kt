@@ -1,5 +1,7 @@
 package io.github.ticketingproject.kotlin
 
+import io.github.ticketingproject.AcquireOptions
+import io.github.ticketingproject.Key
 import io.github.ticketingproject.LostReason
 import io.github.ticketingproject.Ticket
 import io.github.ticketingproject.TicketingClient
@@ -30,6 +32,8 @@ import java.util.function.Supplier
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.seconds
 
+private const val TOKEN = 1_800_000_000_000_000_001uL
+
 /** Tests the coroutine wrapper on top of a fake Java client. */
 class CoroutineClientTest {
     private val fake = FakeClient()
@@ -42,7 +46,8 @@ class CoroutineClientTest {
                 client.withTicket("a") { ticket ->
                     assertNull(client.tryAcquire("a"))
                     assertNull(client.acquireOrNull("a", 1.seconds))
-                    assertEquals(listOf("a") to 1uL, ticket.keys to ticket.token)
+                    assertEquals(listOf("a"), ticket.keys)
+                    assertEquals(TOKEN, ticket.token)
                     7
                 }
             assertEquals(7, value)
@@ -62,6 +67,25 @@ class CoroutineClientTest {
             }
             val error = assertThrows<TicketingException> { client.acquire("b", limit = 0) }
             assertEquals(Kind.INVALID_ARGUMENT, error.kind())
+        }
+
+    /** REQ-ERROR-OUTAGE */
+    @Test
+    fun `a timed try fails if no server answers`() =
+        runBlocking<Unit> {
+            val outage = TicketingException(Kind.TIMEOUT, "no server answered")
+            val away =
+                object : TicketingClient by fake {
+                    override fun acquireKeysAsync(
+                        keys: Collection<Key>,
+                        options: AcquireOptions,
+                    ) = CompletableFuture.failedFuture<Ticket>(outage)
+                }
+            val error =
+                assertThrows<TicketingException> {
+                    CoroutineClient(away).acquireOrNull("a", 1.seconds)
+                }
+            assertEquals(Kind.TIMEOUT, error.kind())
         }
 
     /** REQ-SCOPE-CANCELBODY: the README's pattern for blocking work. */
@@ -127,7 +151,7 @@ class CoroutineClientTest {
                 }
             val error = expireDuringBody(ticket)
             assertEquals(
-                "the ticket for [a] with token 1 is lost (EXPIRED): the cause",
+                "the ticket for [a] with token $TOKEN is lost (EXPIRED): the cause",
                 error.message,
             )
             assertEquals("the ticket is lost: the cause", error.cause?.message)
@@ -137,7 +161,7 @@ class CoroutineClientTest {
     fun `a mock's expiry has no cause`() =
         runBlocking<Unit> {
             val error = expireDuringBody(fake.acquire("a"))
-            assertEquals("the ticket for [a] with token 1 is lost (EXPIRED)", error.message)
+            assertEquals("the ticket for [a] with token $TOKEN is lost (EXPIRED)", error.message)
         }
 
     private suspend fun expireDuringBody(ticket: Ticket) =
@@ -189,8 +213,8 @@ class CoroutineClientTest {
             val slow =
                 object : TicketingClient by fake {
                     override fun acquireKeysAsync(
-                        keys: Collection<io.github.ticketingproject.Key>,
-                        options: io.github.ticketingproject.AcquireOptions,
+                        keys: Collection<Key>,
+                        options: AcquireOptions,
                     ) = future
                 }
             val caller =
