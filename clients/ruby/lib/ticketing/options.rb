@@ -16,8 +16,8 @@ module Ticketing
                    tls: nil, fingerprint: nil, connect_for: 0, reply_timeout: CLIENT_REPLY_TIMEOUT_MS / 1000,
                    release_on_close: true, on_event: nil, logger: nil, client_id: nil, seed: nil, label: nil,
                    lazy: false)
-      url ||= Options.variable('TICKETING_URL') || "ticketing://127.0.0.1:#{DEFAULT_PORT}"
-      @endpoints, speaks_tls = Urls.parse(url)
+      url ||= Options.variable('TICKETING_URL')
+      @endpoints, speaks_tls = Urls.parse(url || "ticketing://127.0.0.1:#{DEFAULT_PORT}")
       @transport = transport_of(tls, speaks_tls)
       @secret = Arguments.secret(secret || secret_from_environment)
       @name = name || Options.variable('TICKETING_NAME')
@@ -27,7 +27,7 @@ module Ticketing
       @lazy = lazy
       @on_event = on_event
       @settings = {
-        endpoints: @endpoints, secret: @secret, secret_source: secret_source(secret),
+        endpoints: @endpoints, default_address: !url, secret: @secret, secret_source: secret_source(secret),
         fingerprint: checked_fingerprint(fingerprint),
         key_prefix: Arguments.key_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
         connect_for_ns: timeout_ns(connect_for) { Arguments.whole_ms('connect_for', connect_for) },
@@ -54,6 +54,16 @@ module Ticketing
 
     def release_on_close
       @settings[:release_on_close]
+    end
+
+    # Returns a warning if TICKETING_KEY_PREFIX is set, but differs from the client's prefix.
+    def prefix_warning
+      expected = ENV.fetch('TICKETING_KEY_PREFIX', '').b
+      return if expected.empty? || expected == key_prefix
+
+      set, own = [expected, key_prefix].map { |prefix| prefix.dup.force_encoding(Encoding::UTF_8).dump }
+      "TICKETING_KEY_PREFIX is #{set}, but this client's key prefix is #{own}; the client doesn't read that " \
+        'variable, so pass its value as key_prefix:'
     end
 
     # Builds the core's settings. A core that succeeds another, as in a forked child, gets a new identity.

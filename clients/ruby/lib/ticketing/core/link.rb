@@ -30,7 +30,8 @@ module Ticketing
     KEEPALIVE = Wire::Frames.ping(KEEPALIVE_ECHO).freeze
     SINGLE_SERVER = "it is a single server, but the URL has several endpoints; single servers don't exclude each " \
                     "other's holders, so list only one, or the nodes of one cluster"
-    private_constant :CONNECTED, :KEEPALIVE_ECHO, :KEEPALIVE, :SINGLE_SERVER
+    URL_UNSET = '; TICKETING_URL is unset, so the client tried the default address'
+    private_constant :CONNECTED, :KEEPALIVE_ECHO, :KEEPALIVE, :SINGLE_SERVER, :URL_UNSET
 
     attr_reader :serial, :endpoint, :outgoing, :service
     # Whether any request was answered on this connection. If so, the next back-off delay is
@@ -111,7 +112,7 @@ module Ticketing
 
     # Returns an error that lists the failed attempts of the current round, or nil if there are none.
     def failure_so_far
-      @rounds.result if @rounds.any_failed?
+      round_error if @rounds.any_failed?
     end
 
     # Drops the connection and reconnects, as if the connection had failed.
@@ -295,10 +296,14 @@ module Ticketing
 
     def round_failed(now_ns)
       @names.round_failed = true
-      return RoundFailed.new(@rounds.result) unless @names.awaits_answer?(now_ns)
+      return RoundFailed.new(round_error) unless @names.awaits_answer?(now_ns)
 
       schedule_reconnect(now_ns)
       nil
+    end
+
+    def round_error
+      @rounds.result((URL_UNSET if @core.settings.default_address && !@served_secret))
     end
 
     # `fallback` is the secret to use instead of the current one, which was refused.

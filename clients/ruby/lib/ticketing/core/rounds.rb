@@ -143,15 +143,15 @@ module Ticketing
     end
 
     # Returns an error that lists each endpoint tried in this round and why the client could not
-    # connect to it.
-    def result
+    # connect to it. `advice` ends the message.
+    def result(advice)
       text = @failures.map { |attempt, error| "#{attempt}: #{error.message}#{hint(attempt.endpoint)}" }.join('; ')
       text = 'no endpoint was left to try' if text.empty?
       origin = @failures.filter_map { |_, error| error.origin }.last
       if !@welcomed && @failures.any? { |_, error| error.is_a?(AuthError) }
-        AuthError.new("no server accepted this client: #{text}", origin:)
+        AuthError.new("no server accepted this client: #{text}#{advice}", origin:)
       else
-        ConnectionError.new("no server could be reached: #{text}", origin:)
+        ConnectionError.new("no server could be reached: #{text}#{advice}", origin:)
       end
     end
 
