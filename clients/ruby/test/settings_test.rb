@@ -62,6 +62,21 @@ module Ticketing
       assert_includes found.label, ":#{Process.pid};"
     end
 
+    def test_an_option_that_would_be_misread_or_dropped_is_refused
+      [{ auto_extend: 'false' }, { lazy: 'false' }, { release_on_close: 'false' }, { release_on_close: nil },
+       { wait_timeout: false }, { logger: $stdout }, { on_event: :log }, { connect_for: 5, lazy: true }].each do |options|
+        error = assert_raises(InvalidArgumentError, options.inspect) { Options.new('ticketing://a', **options) }
+        assert_match(/\A#{options.keys.first} /, error.message)
+      end
+      error = assert_raises(InvalidArgumentError) { Options.new('ticketings://a', tls: { verify: 'false' }) }
+      assert_equal 'verify must be true or false (got "false")', error.message
+    end
+
+    def test_a_url_of_another_class_is_refused_as_such
+      error = assert_raises(InvalidArgumentError) { Options.new(URI('ticketing://a')) }
+      assert_match(/must be a String \(got URI::Generic\)/, error.message)
+    end
+
     def test_only_an_ipv6_address_is_told_to_use_brackets
       { 'a:1 b:2' => /white space/, 'a:1,' => /is empty/, 'a:0' => /65535\z/, '::1' => /brackets/ }.each do |rest, text|
         assert_match text, assert_raises(InvalidArgumentError) { Urls.parse("ticketing://#{rest}") }.message

@@ -23,16 +23,16 @@ module Ticketing
       @name = name || Options.variable('TICKETING_NAME')
       @label = label && Label.explicit(label)
       @identity = [client_id, seed]
-      @logger = logger
-      @lazy = lazy
-      @on_event = on_event
+      @logger = Arguments.responding('logger', logger, :warn)
+      @lazy = Arguments.optional_flag('lazy', lazy)
+      @on_event = Arguments.responding('on_event', on_event, :call)
       @settings = {
         endpoints: @endpoints, default_address: !url, secret: @secret, secret_source: secret_source(secret),
         fingerprint: checked_fingerprint(fingerprint),
         key_prefix: Arguments.key_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
-        connect_for_ns: timeout_ns(connect_for) { Arguments.whole_ms('connect_for', connect_for) },
+        connect_for_ns: connect_for_ns(connect_for),
         reply_timeout_ns: timeout_ns(reply_timeout) { Arguments.positive_ms('reply_timeout', reply_timeout) },
-        release_on_close:, observed: !on_event.nil?
+        release_on_close: Arguments.flag('release_on_close', release_on_close), observed: !on_event.nil?
       }
     end
 
@@ -44,8 +44,9 @@ module Ticketing
 
     # Validates and returns the options for one acquire call. The limit is already validated.
     def self.acquire(lease, wait_timeout, auto_extend, limit = nil)
-      AcquireOptions.new(lease && Arguments.positive_ms('lease', lease),
-                         wait_timeout && Arguments.wait_ms(wait_timeout), auto_extend, limit)
+      AcquireOptions.new((Arguments.positive_ms('lease', lease) unless lease.nil?),
+                         (Arguments.wait_ms(wait_timeout) unless wait_timeout.nil?),
+                         Arguments.optional_flag('auto_extend', auto_extend), limit)
     end
 
     def key_prefix
@@ -79,6 +80,13 @@ module Ticketing
     # The block returns the milliseconds of a timeout that has a limit.
     def timeout_ns(seconds)
       Arguments.forever?(seconds) ? NEVER : yield * Core::NS_PER_MS
+    end
+
+    def connect_for_ns(seconds)
+      limit_ns = timeout_ns(seconds) { Arguments.whole_ms('connect_for', seconds) }
+      return limit_ns if !@lazy || limit_ns.zero?
+
+      raise InvalidArgumentError, 'connect_for has no effect on a lazy client: limit its calls with wait_timeout'
     end
 
     def secret_from_environment

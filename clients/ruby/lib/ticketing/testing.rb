@@ -5,9 +5,13 @@ require 'ticketing'
 module Ticketing
   # Test doubles for code that uses a {Client}. Load them with `require 'ticketing/testing'`.
   module Testing
+    # As large as a real token, so that a 32-bit column or a Float fails in tests too.
+    FIRST_TOKEN = 1_800_000_000_000_000_001
+    private_constant :FIRST_TOKEN
+
     # Behaves like a {Client} with its own private server, but uses no threads or sockets. Acquiring
     # a key that has no room raises {TimeoutError} immediately, because nothing could release the key
-    # while the test was waiting.
+    # while the test was waiting. Tokens start at 1,800,000,000,000,000,001, and leases never run out.
     class FakeClient
       Grant = Struct.new(:keys, :limit, :ticket)
       NO_KEY = Object.new.freeze
@@ -15,17 +19,13 @@ module Ticketing
 
       def initialize
         @grants = {}
-        @last_token = 0
-        @forwarded = []
+        @last_token = FIRST_TOKEN - 1
       end
 
       # Acquires a key as {Client#acquire} does.
       def acquire(key, lease: nil, wait_timeout: nil, auto_extend: nil, limit: nil, shared: false, &block)
         how = Options.acquire(lease, wait_timeout, auto_extend, Arguments.wire_limit(limit, shared))
-        return acquire_keys([key], how, lease, block) if limit || shared || !forwards?(:acquire, key)
-
-        # A subclass can watch every plain acquisition by overriding `acquire_set`.
-        forward(:acquire, key) { acquire_set([key], **{ lease:, wait_timeout:, auto_extend: }.compact, &block) }
+        acquire_keys([key], how, lease, block)
       end
 
       # Acquires keys as {Client#acquire_set} does.
@@ -37,11 +37,7 @@ module Ticketing
       # Acquires a key as {Client#try_acquire} does.
       def try_acquire(key, lease: nil, auto_extend: nil, limit: nil, shared: false, &block)
         how = Options.acquire(lease, 0, auto_extend, Arguments.wire_limit(limit, shared))
-        return unless room?(Arguments.wire_key(key), how.limit || 1) || @closed
-        return acquire_keys([key], how, lease, block) unless forwards?(:try_acquire, key)
-
-        options = { lease:, wait_timeout: 0, auto_extend:, limit:, shared: shared || nil }.compact
-        forward(:try_acquire, key) { acquire(key, **options, &block) }
+        acquire_keys([key], how, lease, block) if room?(Arguments.wire_key(key), how.limit || 1) || @closed
       end
 
       # Takes over a ticket as {Client#adopt} does.
@@ -90,18 +86,6 @@ module Ticketing
 
       private
 
-      # Whether to pass a call on to another public method. A subclass must neither see it twice nor loop.
-      def forwards?(name, key)
-        method(name).owner == FakeClient && !@forwarded.include?([name, key])
-      end
-
-      def forward(name, key)
-        @forwarded << [name, key]
-        yield
-      ensure
-        @forwarded.delete([name, key])
-      end
-
       def check_open
         raise ClosedError, 'the client is closed' if @closed
       end
@@ -149,7 +133,7 @@ module Ticketing
       # @private
       attr_reader :state
 
-      def initialize(*keys, token: 1, lease: 30)
+      def initialize(*keys, token: FIRST_TOKEN, lease: 30)
         @keys = keys
         @token = token
         @lease = @remaining = lease.to_f
@@ -209,6 +193,7 @@ module Ticketing
       # (see Ticket#extend)
       def extend(lease = @lease, *modules)
         return super if lease.is_a?(Module)
+        raise ArgumentError, 'extend takes only a lease' unless modules.empty?
 
         seconds = Arguments.positive_ms('lease', lease) / 1000.0
         raise_unless_held

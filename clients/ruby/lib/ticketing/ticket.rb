@@ -127,6 +127,7 @@ module Ticketing
     # @return [self]
     def extend(lease = self.lease, *modules)
       return super if lease.is_a?(Module)
+      raise ArgumentError, 'extend takes only a lease' unless modules.empty?
 
       lease_ms = Arguments.positive_ms('lease', lease)
       check_same_process

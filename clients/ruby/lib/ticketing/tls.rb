@@ -20,7 +20,7 @@ module Ticketing
       given = @context ? {} : checked(option || {})
       @files = files(given)
       @server_name = given[:server_name].to_s.strip
-      @verify = given[:verify] != false
+      @verify = Arguments.optional_flag('verify', given[:verify]) != false
       use(@files.to_h { |name, _| [name, load(name)] })
     end
 

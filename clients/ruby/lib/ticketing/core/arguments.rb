@@ -97,9 +97,29 @@ module Ticketing
       end
     end
 
+    # Returns a flag. Ruby would take any other value, such as the string "false", for true.
+    def flag(name, value)
+      case value
+      when true, false then value
+      else raise InvalidArgumentError, "#{name} must be true or false (got #{value.inspect})"
+      end
+    end
+
+    # Like `flag`, but also accepts nil, which stands for the default.
+    def optional_flag(name, value)
+      flag(name, value) unless value.nil?
+    end
+
+    # Returns nil, or an object that has the method which the client will call.
+    def responding(name, value, method)
+      return value if value.nil? || value.respond_to?(method)
+
+      raise InvalidArgumentError, "#{name} must respond to #{method} (got #{value.class})"
+    end
+
     # Returns the limit to send, or nil for an exclusive ticket.
     def wire_limit(limit, shared)
-      raise InvalidArgumentError, "shared must be true or false (got #{shared.inspect})" if shared && shared != true
+      optional_flag('shared', shared)
       return (HOLDER_LIMIT_SHARED if shared) if limit.nil?
       raise InvalidArgumentError, 'pass either limit: or shared: true, not both' if shared
 

@@ -34,7 +34,8 @@ module Ticketing
 
     # Returns the URL's endpoints in order, and whether to use TLS.
     def parse(url)
-      scheme, found, rest = url.is_a?(String) ? trimmed(url).partition('://') : ['', '', '']
+      refuse("the URL must be a String (got #{url.class})") unless url.is_a?(String)
+      scheme, found, rest = trimmed(url).partition('://')
       scheme = scheme.downcase
       refuse('the URL does not begin with a scheme') if found.empty? || !scheme.delete('+').match?(HOST)
       unless %w[ticketing ticketings ticketing+unix].include?(scheme)
