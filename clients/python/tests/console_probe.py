@@ -6,11 +6,7 @@ import sys
 
 input("name? ")
 # Unlike a shell's `&`, this leaves SIGINT with its default action.
-daemon = subprocess.Popen(
-    ["sleep", "600"],
-    start_new_session=sys.argv[1] == "session",
-    process_group=0 if sys.argv[1] == "group" else None,
-)
+daemon = subprocess.Popen(["sleep", "600"], start_new_session=True)
 signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
 print("up", daemon.pid)
 signal.sigwait({signal.SIGINT})

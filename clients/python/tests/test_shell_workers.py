@@ -1,4 +1,4 @@
-"""Tests what Ctrl-C does to the workers of a job that catches it, and was typed at a prompt."""
+"""Tests what Ctrl-C does to the workers of a job that has the terminal and catches it."""
 
 from __future__ import annotations
 
@@ -85,8 +85,9 @@ def test_the_key_is_held_until_the_worker_has_ended(
 
 
 @pytest.mark.parametrize("wrapper", ["nohup", "timeout 600"])
-def test_a_worker_that_ignores_signals_is_killed(screen, run, next_process, wrapper):
-    run(f"trap 'exit 0' INT; {wrapper} sh stubborn | cat & wait")
+@pytest.mark.parametrize("caller", ["", """bash -c '"$@"; :' bash"""])
+def test_a_worker_that_ignores_signals_is_killed(screen, run, next_process, wrapper, caller):
+    run(f"trap 'exit 0' INT; {wrapper} sh stubborn | cat & wait", before=caller)
     worker = next_process()
     screen.type(CTRL_C)
     screen.expect("prompt> ")
