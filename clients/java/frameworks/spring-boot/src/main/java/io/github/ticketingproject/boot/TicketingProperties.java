@@ -8,6 +8,8 @@ import java.time.Duration;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Optional;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.bind.DefaultValue;
@@ -51,34 +53,43 @@ public record TicketingProperties(
         String tlsCertificate,
         String tlsKey,
         String tlsServerName) {
+    private static final Pattern PLACEHOLDER = Pattern.compile("\\$\\{[^}]*}?");
+
+    /** A random secret may contain a placeholder's characters, so only this counts as one. */
+    private static final Pattern ONLY_A_PLACEHOLDER = Pattern.compile("\\$\\{[\\w.-]+}");
+
     /**
      * Returns a builder with these options, for an application that defines its own client.
      *
      * @return a new builder
+     * @throws IllegalArgumentException if a property is invalid or has an unresolved placeholder
      */
     public ClientBuilder builder() {
         ClientBuilder builder = TicketingClient.builder();
-        text(url).ifPresent(builder::url);
-        // Spring also binds TICKETING_SECRET. If the client reads it instead, its errors name it.
-        Optional.ofNullable(secret)
-                .filter(
-                        given ->
-                                !given.isEmpty()
-                                        && !given.equals(System.getenv("TICKETING_SECRET")))
-                .ifPresent(builder::secret);
-        text(name).ifPresent(builder::name);
-        Optional.ofNullable(keyPrefix).ifPresent(builder::keyPrefix);
+        // Spring has bound this variable already, and may have resolved or overridden it.
+        builder.environment(
+                variable ->
+                        variable.equals("TICKETING_KEY_PREFIX") ? null : System.getenv(variable));
+        text("url", url).ifPresent(builder::url);
+        ownSecret().ifPresent(builder::secret);
+        text("name", name).ifPresent(builder::name);
+        resolved("key-prefix", keyPrefix).ifPresent(builder::keyPrefix);
         Optional.ofNullable(lease).ifPresent(builder::lease);
         Optional.ofNullable(waitTimeout).ifPresent(builder::waitTimeout);
         Optional.ofNullable(autoExtend).ifPresent(builder::autoExtend);
         Optional.ofNullable(replyTimeout).ifPresent(builder::replyTimeout);
         Optional.ofNullable(connectFor).ifPresent(builder::connectFor);
-        text(fingerprint).map(TicketingProperties::fromHex).ifPresent(builder::fingerprint);
-        text(tlsAuthority).map(Path::of).ifPresent(builder::tlsAuthority);
-        text(tlsServerName).ifPresent(builder::tlsServerName);
-        Optional<Path> certificate = text(tlsCertificate).map(Path::of);
-        Optional<Path> key = text(tlsKey).map(Path::of);
-        if (key.isPresent() && certificate.isEmpty()) {
+        text("fingerprint", fingerprint)
+                .map(TicketingProperties::fromHex)
+                .ifPresent(builder::fingerprint);
+        text("tls-authority", tlsAuthority).map(Path::of).ifPresent(builder::tlsAuthority);
+        text("tls-server-name", tlsServerName).ifPresent(builder::tlsServerName);
+        Optional<Path> certificate = text("tls-certificate", tlsCertificate).map(Path::of);
+        Optional<Path> key = text("tls-key", tlsKey).map(Path::of);
+        // Spring also binds TICKETING_TLS_KEY, which is a setting of the servers.
+        if (key.isPresent()
+                && certificate.isEmpty()
+                && !tlsKey.equals(System.getenv("TICKETING_TLS_KEY"))) {
             throw new IllegalArgumentException(
                     "ticketing.tls-key is set, but ticketing.tls-certificate is not");
         }
@@ -99,8 +110,36 @@ public record TicketingProperties(
         }
     }
 
-    private static Optional<String> text(String given) {
-        return Optional.ofNullable(given).map(String::strip).filter(text -> !text.isEmpty());
+    /** Spring also binds TICKETING_SECRET. If the client reads it instead, its errors name it. */
+    private Optional<String> ownSecret() {
+        if (secret == null
+                || secret.isEmpty()
+                || secret.equals(System.getenv("TICKETING_SECRET"))) {
+            return Optional.empty();
+        }
+        if (ONLY_A_PLACEHOLDER.matcher(secret).matches()) {
+            throw new IllegalArgumentException(
+                    "ticketing.secret is an unresolved placeholder: set the variable or property that it names");
+        }
+        return Optional.of(secret);
+    }
+
+    private static Optional<String> text(String property, String given) {
+        return resolved(property, given).map(String::strip).filter(text -> !text.isEmpty());
+    }
+
+    /** Spring binds a placeholder that it can't resolve as if it were the value. */
+    private static Optional<String> resolved(String property, String given) {
+        if (given == null) {
+            return Optional.empty();
+        }
+        Matcher placeholder = PLACEHOLDER.matcher(given);
+        if (placeholder.find()) {
+            String text =
+                    "ticketing.%s has the unresolved placeholder %s: set that variable or property";
+            throw new IllegalArgumentException(text.formatted(property, placeholder.group()));
+        }
+        return Optional.of(given);
     }
 
     private static byte[] fromHex(String fingerprint) {
