@@ -20,7 +20,6 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Supplier;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 
@@ -134,19 +133,19 @@ class ClientTest {
     }
 
     @Test
-    void aTicketSuppliesTheCauseOfItsExpiryToKotlin() throws Exception {
-        String suffix = ": its lease ended, and automatic renewal (autoExtend) is off";
+    void aTicketAndItsErrorNameTheCauseOfAnExpiry() throws Exception {
+        String cause = "its lease ended, and automatic renewal (autoExtend) is off";
         TicketBody<Void, Exception> untilLost =
                 ticket -> {
                     ticket.awaitLoss(MINUTE);
-                    assertEquals(suffix, ((Supplier<?>) ticket).get());
+                    assertEquals(Optional.of(cause), ticket.lostCause());
                     return null;
                 };
         try (TicketingClient client = TestServer.shared().client().build()) {
             String text =
                     fails(Kind.LOST, () -> withBriefTicket(client, "cause", untilLost))
                             .getMessage();
-            assertTrue(text.endsWith(suffix), text);
+            assertTrue(text.endsWith(": " + cause), text);
         }
     }
 

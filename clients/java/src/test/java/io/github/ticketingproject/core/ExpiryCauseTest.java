@@ -3,6 +3,7 @@ package io.github.ticketingproject.core;
 import static io.github.ticketingproject.wire.ConstantsGen.DROP_LEASE_OVER;
 import static io.github.ticketingproject.wire.ConstantsGen.DROP_OPERATOR;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketingproject.core.Rig.Outcome;
@@ -112,14 +113,14 @@ class ExpiryCauseTest {
         rig.nowNs += 5_000 * Rig.MS;
         rig.reply('D', 7L, (byte) DROP_OPERATOR);
         assertLost(ticket, "(operator)");
-        assertEquals("", ticket.causeSuffix(rig.nowNs));
+        assertNull(ticket.lostCause(rig.nowNs));
     }
 
     @Test
     void theCauseIsKnownBeforeTheTimerFires() {
         HeldTicket ticket = rig.held(3_000L);
-        assertEquals("", ticket.causeSuffix(ticket.expiresNs - 1));
-        assertEquals(late("4.0"), ticket.causeSuffix(rig.nowNs + 5_000 * Rig.MS));
+        assertNull(ticket.lostCause(ticket.expiresNs - 1));
+        assertEquals(late("4.0"), ": " + ticket.lostCause(rig.nowNs + 5_000 * Rig.MS));
     }
 
     @Test

@@ -26,9 +26,9 @@ import org.junit.jupiter.api.Assertions.assertNull
 import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.assertThrows
+import java.util.Optional
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.CountDownLatch
-import java.util.function.Supplier
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.seconds
 
@@ -146,8 +146,8 @@ class CoroutineClientTest {
     fun `the error and the cancellation name the cause of an expiry`() =
         runBlocking<Unit> {
             val ticket =
-                object : Ticket by fake.acquire("a"), Supplier<String> {
-                    override fun get() = ": the cause"
+                object : Ticket by fake.acquire("a") {
+                    override fun lostCause() = Optional.of("the cause")
                 }
             val error = expireDuringBody(ticket)
             assertEquals(
