@@ -125,14 +125,37 @@ def test_a_grant_that_ended_unread_starts_nothing(locked, client, server):
     assert process.wait(PATIENCE_S) != 0
 
 
-@pytest.mark.parametrize("shell", ["sh", "bash"])
-def test_a_terminated_script_keeps_the_key_until_its_step_ends(start, client, tmp_path, shell):
+def script_with_steps(folder, first, second="true"):
+    """Write the two steps, and return the script of shell.md that runs them."""
+    for name, line in (("first_step.sh", first), ("second_step.sh", second)):
+        (folder / name).write_text(f"#!/bin/sh\n{line}\n")
+        (folder / name).chmod(0o755)
     text = (DOCS / "shell.md").read_text("utf-8")
     (script,) = (code for code in code_blocks(text, "sh") if code.startswith("ticket="))
-    step = tmp_path / "first_step.sh"
-    step.write_text(f"#!/bin/sh\nkill $PPID\nticketing run --wait 2s {KEY} -- true\necho $?\n")
-    step.chmod(0o755)
-    process = start(shell, "-c", script)
+    return script
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shell", ["sh", "bash", "zsh"])
+def test_a_script_fails_if_its_lease_ends_in_the_last_step(start, tmp_path, shell):
+    script = script_with_steps(tmp_path, "true", f"ticketing run --quiet {KEY} -- echo overtaken")
+    process = start(shell, "-c", script.replace("5m", f"{2 * TIME_SCALE}s"))
+    assert next_line(process) == "overtaken"
+    assert process.wait(PATIENCE_S) == 76
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize(("first", "second", "code"), [(0, 0, 0), (3, 0, 3), (0, 4, 4)])
+def test_a_script_exits_as_its_steps_do(start, client, tmp_path, shell, first, second, code):
+    process = start(shell, "-c", script_with_steps(tmp_path, f"exit {first}", f"exit {second}"))
+    assert process.wait(PATIENCE_S) == code
+    assert client.inspect(KEY).holder_count == 0
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+def test_a_terminated_script_keeps_the_key_until_its_step_ends(start, client, tmp_path, shell):
+    step = f"kill $PPID; ticketing run --wait 2s {KEY} -- true; echo $?"
+    process = start(shell, "-c", script_with_steps(tmp_path, step))
     assert int(next_line(process)) == os.EX_TEMPFAIL
     assert process.wait(PATIENCE_S) != 0
     assert client.try_acquire(KEY)
