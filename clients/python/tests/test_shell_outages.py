@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import ticketing.sync
 from rig import Rig, S
 from shell import COMMAND, environment, finish, running
 from ticketing._cli import holder
@@ -20,7 +21,7 @@ from ticketing._options import Options
 from ticketing._wire import constants_gen as c
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerProcess, ServerThread, make_certificates, running_cluster
-from waiting import LONG
+from waiting import LONG, UNIT
 
 OLD, NEW = "the-old-secret-is-long-enough", "the-new-secret-is-long-enough"
 Rotate = Callable[[], None]
@@ -48,6 +49,26 @@ def test_a_wait_that_ends_without_a_server_is_no_conflict(tmp_path: Path) -> Non
     assert done.returncode == 69
     (line,) = done.stderr.splitlines()
     assert "no server could be reached" in line
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("line", "fault"),
+    [
+        ("run k -c true", signal.SIGKILL),
+        ("run k -c true", signal.SIGSTOP),
+        ("acquire k", signal.SIGKILL),
+    ],
+)
+def test_a_wait_in_the_queue_that_ends_in_an_outage_is_no_conflict(line: str, fault: int) -> None:
+    with ServerProcess() as server, ticketing.sync.connect(server.url) as client:
+        client.acquire("k", lease=3600).hand_over()
+        words = [*COMMAND, *line.split(), "-q", "-w", str(3 * UNIT), "-E", "0"]
+        with subprocess.Popen(words, env=environment(server.url)) as waiting:
+            eventually(lambda: client.inspect("k").waiter_count)
+            server.send_signal(fault)
+            assert waiting.wait(2 * LONG) == 69
+        server.kill()
 
 
 @pytest.mark.slow
