@@ -142,6 +142,23 @@ test("the clock goes on while the machine sleeps", () => {
   assert.equal(pass(300, -5000), 62_320); // The clock never goes backwards.
 });
 
+test("a stall between the clock's readings counts once, and hides no later sleep", () => {
+  // The clock is made with the first readings, and checked with the rest.
+  for (let stalledReading = 1; stalledReading <= 8; stalledReading += 1) {
+    let [awakeMs, asleepMs, readings] = [1000, 0, 0];
+    const read = () => {
+      if (++readings === stalledReading) awakeMs += 5000;
+      return awakeMs;
+    };
+    const clock = new SleepAwareClock(read, () => 90_000 + read() + asleepMs);
+    for (const sleepMs of [0, 0, 0, 0, 3000]) {
+      awakeMs += 300;
+      asleepMs += sleepMs;
+      assert.equal(clock.nowMs(), awakeMs + asleepMs, `a stall at reading ${stalledReading}`);
+    }
+  }
+});
+
 test("deadlines come due in order, and stale entries are discarded", () => {
   const deadlines = new Deadlines();
   let state = 7;
