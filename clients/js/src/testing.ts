@@ -1,6 +1,7 @@
 /** Fake clients and tickets for testing your program. */
 
-import { ACQUIRE_NAMES, ADOPT_NAMES, isAbortOf, TRY_NAMES } from "./client.js";
+import { type Body, callBody, isAbortOf, optionsAndBody } from "./bodies.js";
+import { ACQUIRE_NAMES, ADOPT_NAMES, TRY_NAMES } from "./client.js";
 import { monotonicMs } from "./clock.js";
 import {
   checkExclusive,
@@ -18,7 +19,6 @@ import {
 import {
   ClosedError,
   HeldError,
-  InvalidArgumentError,
   LostError,
   type LostReason,
   NotHeldError,
@@ -36,10 +36,15 @@ import type {
 } from "./interfaces.js";
 import { checkNames, VERSION } from "./options.js";
 import { SIGNAL_ONLY, signalOf, summaryOf } from "./ticket.js";
-import { HOLDER_LIMIT_SHARED, INSPECT_HOLDERS_MAX } from "./wire/constants_gen.js";
+import {
+  CLIENT_LEASE_MS_DEFAULT,
+  HOLDER_LIMIT_SHARED,
+  INSPECT_HOLDERS_MAX,
+} from "./wire/constants_gen.js";
 import { holderOf } from "./wire/holders.js";
 
-type Body<T> = (ticket: FakeTicket) => T | PromiseLike<T>;
+/** As large as a real token, so that a 32-bit column or a `number` fails in tests too. */
+const FIRST_TOKEN = 1_800_000_000_000_000_001n;
 
 /** Refuses the options that the real client refuses. */
 function checkOptions(call: string, options: AcquireOptions, known: ReadonlySet<string>): void {
@@ -64,7 +69,7 @@ export class FakeTicket implements TicketLike {
   #isHeld = true;
   readonly key: Key;
   readonly keys: readonly Key[];
-  readonly leaseMs: number = 86_400_000;
+  readonly leaseMs: number = CLIENT_LEASE_MS_DEFAULT;
   readonly signal: AbortSignal = this.#loss.signal;
 
   /** Throws InvalidArgumentError if no keys are given or any key is invalid. */
@@ -136,6 +141,11 @@ export class FakeTicket implements TicketLike {
   }
 }
 
+function ticketFor(token: bigint, keys: readonly Key[], { leaseMs }: TryOptions): FakeTicket {
+  const ticket = new FakeTicket(token, ...keys);
+  return leaseMs === undefined ? ticket : Object.assign(ticket, { leaseMs: checkLease(leaseMs) });
+}
+
 /** A ticket of the fake client with its limit. Adoption replaces the ticket. */
 interface Grant {
   ticket: FakeTicket;
@@ -147,14 +157,13 @@ interface Grant {
  *
  * Its locks are not shared with other clients, and it never waits for a key. An acquire that would
  * have to wait rejects immediately, with HeldError if `waitTimeoutMs` is 0 and WaitTimeoutError
- * otherwise. Tokens start at 1, and every holder is named "fake". Lease options are checked, but
- * have no effect.
+ * otherwise. Tokens start at 1,800,000,000,000,000,001, and every holder is named "fake". A ticket
+ * reports the lease of its call, which never runs out.
  */
 export class FakeClient implements ClientLike, Inspector {
-  #isForwarding = false;
   /** The grants of each key in token order. `#holders` leaves out those that have ended. */
   readonly #grants = new Map<WireKey, Grant[]>();
-  #lastToken = 0n;
+  #nextToken = FIRST_TOKEN;
   #isClosed = false;
 
   /** Simulates an operator releasing the key. Every ticket that holds the key is lost. */
@@ -166,15 +175,14 @@ export class FakeClient implements ClientLike, Inspector {
 
   async withTicket<T>(
     key: Key | readonly Key[],
-    ...rest: [body: Body<T>] | [options: AcquireOptions, body: Body<T>]
+    ...rest: [body: Body<FakeTicket, T>] | [options: AcquireOptions, body: Body<FakeTicket, T>]
   ): Promise<T> {
-    const [options, body] = rest.length === 1 ? [{}, rest[0]] : rest;
-    if (typeof body !== "function") throw new InvalidArgumentError("withTicket takes a function");
+    const [options, body] = optionsAndBody<FakeTicket, T>(rest);
     const ticket = await (Array.isArray(key)
-      ? this.acquireSet(key, options ?? {})
-      : this.acquire(key as Key, options ?? {}));
+      ? this.acquireSet(key, options)
+      : this.acquire(key as Key, options));
     try {
-      const result = await body(ticket);
+      const result = await callBody(body, ticket);
       await ticket.release();
       return result;
     } catch (error) {
@@ -185,17 +193,7 @@ export class FakeClient implements ClientLike, Inspector {
 
   async acquire(key: Key, options: AcquireOptions = {}): Promise<FakeTicket> {
     this.#checkCall("acquire", options, ACQUIRE_NAMES);
-    // A subclass can watch every plain acquisition by overriding `acquireSet`. It must neither see
-    // a call twice nor loop.
-    const isPlain = options.limit === undefined && !options.shared;
-    if (!isPlain || this.acquire !== FakeClient.prototype.acquire || this.#isForwarding)
-      return this.#grant([key], options);
-    this.#isForwarding = true;
-    try {
-      return this.acquireSet([key], options);
-    } finally {
-      this.#isForwarding = false;
-    }
+    return this.#grant([key], options);
   }
 
   async acquireSet(keys: Iterable<Key>, options: AcquireOptions = {}): Promise<FakeTicket> {
@@ -216,7 +214,7 @@ export class FakeClient implements ClientLike, Inspector {
     if (grant === undefined || !handedOver.delete(grant.ticket)) {
       throw new NotHeldError(`no ticket is waiting to be adopted as ${reference}`);
     }
-    grant.ticket = new FakeTicket(token, shownKey(key));
+    grant.ticket = ticketFor(token, [shownKey(key)], options);
     return grant.ticket;
   }
 
@@ -253,7 +251,7 @@ export class FakeClient implements ClientLike, Inspector {
       error.endedByServer = true;
       throw error;
     }
-    const grant = { ticket: new FakeTicket(++this.#lastToken, ...sorted), limit };
+    const grant = { ticket: ticketFor(this.#nextToken++, sorted, options), limit };
     for (const { wire } of named) this.#grants.set(wire, [...this.#holders(wire), grant]);
     return grant.ticket;
   }

@@ -3,11 +3,13 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
+import { createSecureContext } from "node:tls";
 import { inspect } from "node:util";
 import {
   type Client,
   ClosedError,
   connect,
+  createClient,
   HeldError,
   InvalidArgumentError,
   LostError,
@@ -18,7 +20,7 @@ import {
   type TicketingEvent,
   WaitTimeoutError,
 } from "../src/index.js";
-import { eventually, LONG_MS, QUIET, SAFE_LEASE_MS, Server, UNIT_MS } from "./server.js";
+import { eventually, LONG_MS, QUIET, SAFE_LEASE_MS, Server, UNIT_MS, variables } from "./server.js";
 
 let server: Server;
 before(async () => {
@@ -239,6 +241,45 @@ test("invalid arguments are rejected before anything is sent", async () => {
   ]) {
     await assert.rejects(connect(options as never), InvalidArgumentError);
   }
+});
+
+test("connect uses a URL object, and options that an object inherits", async () => {
+  // A client that dropped its URL would go here.
+  using _ = variables({ TICKETING_URL: `ticketing+unix://${server.folder}/nothing` });
+  const url = new URL(server.url);
+  const makers = [
+    () => connect(url),
+    () => connect({ url }),
+    () => connect(Object.create({ url })),
+    () => connect(undefined as never, { url }),
+    () => createClient(url, { replyTimeoutMs: LONG_MS }),
+  ];
+  for (const make of makers) {
+    await using client = await make();
+    await client.ping();
+  }
+});
+
+test("connect refuses arguments that it would otherwise drop", async () => {
+  using _ = variables({ TICKETING_URL: server.url });
+  const secureContext = createSecureContext();
+  const secureUrl = `ticketings://127.0.0.1:${server.port}`;
+  const rows: [unknown[], RegExp][] = [
+    [[Promise.resolve(server.url)], /got a Promise: await it/],
+    [[server.url, Promise.resolve({})], /got a Promise: await it/],
+    [[server.url, AbortSignal.abort()], /got an AbortSignal: pass \{ signal \}/],
+    [[[server.url]], /got an instance of Array/],
+    [[server.url, { url: secureUrl }], /url is given twice/],
+    [[{ keyPrefix: "a/" }, { keyPrefix: "b/" }], /keyPrefix is given twice/],
+    [[secureUrl, { tls: Promise.resolve({}) }], /options in tls .* Promise/],
+    [[secureUrl, { tls: { secureContext, caFile: "ca.pem" } }], /secureContext and caFile/],
+  ];
+  for (const [given, message] of rows) {
+    const refusal = { kind: "invalid_argument", message };
+    await assert.rejects(Reflect.apply(connect, undefined, given), refusal);
+    assert.throws(() => Reflect.apply(createClient, undefined, given), refusal);
+  }
+  assert.throws(() => createClient({ connectForMs: 5000 }), /connectForMs has no effect/);
 });
 
 test("REQ-ARGS-KEY REQ-ARGS-DURATION: values of the wrong type cause only TicketingErrors", async () => {

@@ -12,6 +12,8 @@ import {
   NotHeldError,
 } from "../src/index.js";
 
+const FIRST_TOKEN = 1_800_000_000_000_000_001n;
+
 test("a fake ticket is held until it is released or handed over", async () => {
   const ticket = new FakeTicket(7n, "b", "a");
   assert.deepEqual([ticket.key, ticket.keys], ["a", ["a", "b"]]);
@@ -41,7 +43,7 @@ test("a fake client holds a key until the body ends, even if it throws", async (
     throw new RangeError();
   });
   await assert.rejects(work, RangeError);
-  assert.equal(await client.withTicket("b", {}, ({ token }) => token), 2n);
+  assert.equal(await client.withTicket("b", {}, ({ token }) => token), FIRST_TOKEN + 1n);
   assert.ok(await client.tryAcquire("b"));
 });
 
@@ -60,7 +62,7 @@ test("a fake client holds the keys during a hand-over", async () => {
   const reference = (await client.acquireSet(["a", "b"])).handOver();
   assert.equal(await client.tryAcquire("a"), null);
   const adopted = await client.adopt(reference);
-  assert.deepEqual([adopted.token, await client.tryAcquire("b")], [1n, null]);
+  assert.deepEqual([adopted.token, await client.tryAcquire("b")], [FIRST_TOKEN, null]);
   await adopted.release();
   await assert.rejects(client.adopt(reference), NotHeldError);
 });
@@ -81,30 +83,10 @@ test("a loss in a fake client ends every ticket of the key", async () => {
   assert.ok(await client.tryAcquire("k"));
 });
 
-test("a subclass that overrides both methods sees an acquire once", async () => {
-  let calls = 0;
-  class Watching extends FakeClient {
-    override acquire(key: string): Promise<FakeTicket> {
-      calls += 1;
-      return super.acquire(key);
-    }
-
-    override acquireSet(keys: string[]): Promise<FakeTicket> {
-      calls += 1;
-      return super.acquireSet(keys);
-    }
-  }
-  await new Watching().acquire("a");
-  assert.equal(calls, 1);
-});
-
-test("a subclass may build acquireSet on acquire", async () => {
-  class FirstKeyOnly extends FakeClient {
-    override acquireSet([first = ""]: string[]): Promise<FakeTicket> {
-      return this.acquire(first);
-    }
-  }
-  assert.deepEqual((await new FirstKeyOnly().acquireSet(["a", "b"])).keys, ["a"]);
+test("a fake client's acquire doesn't pass through acquireSet", async (t) => {
+  const client = new FakeClient();
+  t.mock.method(client, "acquireSet", () => assert.fail("forwarded"));
+  assert.equal((await client.acquire("k")).key, "k");
 });
 
 test("a fake ticket becomes JSON like a real one", () => {
@@ -113,7 +95,7 @@ test("a fake ticket becomes JSON like a real one", () => {
     key: "é",
     keys: ["é", "ff01"],
     token: "7",
-    leaseMs: ticket.leaseMs,
+    leaseMs: 30_000,
     isLost: false,
   });
 });

@@ -14,6 +14,7 @@ import {
   connect,
   createClient,
   InvalidArgumentError,
+  type TlsOptions,
 } from "../src/index.js";
 import { makeCertificates } from "./certificates.js";
 import { LONG_MS, QUIET, Server, variables } from "./server.js";
@@ -67,8 +68,16 @@ test("the client connects with a private authority, and with mutual TLS", async 
   await assert.rejects(connect({ url: mutual.url, tls: { caFile } }), ConnectionFailedError);
 });
 
+test("a file may be a URL, also for TypeScript", async () => {
+  const tls: TlsOptions = { caFile: pathToFileURL(caFile) };
+  await takeOne({ url: `ticketings://localhost:${server.port}`, tls });
+  // @ts-expect-error A file's content is no path.
+  const content: TlsOptions = { caFile: Buffer.from("-----BEGIN") };
+  await assert.rejects(connect(server.url, { tls: content }), /caFile must be/);
+});
+
 test("REQ-TLS-VERIFY: an empty server name stands for the URL's host", async () => {
-  const tls = { caFile: pathToFileURL(caFile), serverName: "" };
+  const tls = { caFile, serverName: "" };
   await takeOne({ url: server.url, tls });
   await assert.rejects(connect({ url: other.url, tls }), /not trusted/);
 });

@@ -35,6 +35,11 @@ for (const [name, make] of Object.entries(MAKERS)) {
       { shared: 1 },
       { limit: 1, shared: true },
       5,
+      AbortSignal.timeout(100),
+      new AbortController(),
+      Promise.resolve({}),
+      new Map([["leaseMs", 5]]),
+      [],
     ] as never[];
     const calls: (() => Promise<unknown>)[] = [
       ...wrong.flatMap((options) => [
@@ -59,11 +64,42 @@ for (const [name, make] of Object.entries(MAKERS)) {
       () => client.acquireSet("k" as never),
       () => client.tryAcquire("k", { waitTimeoutMs: 5 } as never),
       () => client.withTicket("k", "body" as never),
+      () => Reflect.apply(client.withTicket, client, ["k", {}, { limit: 2 }, () => {}]),
       () => ticket.extend(0),
     ];
     for (const call of calls) await assert.rejects(call, { kind: "invalid_argument" }, `${call}`);
     assert.equal(await client.tryAcquire("held"), null);
     assert.ok(await client.tryAcquire("k"));
+  });
+
+  test(`the ${name} client refuses a body that would run after the release`, async () => {
+    await using client = await make();
+    function* steps() {}
+    async function* stream() {}
+    await using _ = await client.acquire("held"); // The refusal comes before any wait.
+    const refusal = { kind: "invalid_argument", message: /generator/ };
+    for (const body of [steps, stream, stream.bind(null)] as (() => unknown)[]) {
+      await assert.rejects(client.withTicket("held", { waitTimeoutMs: 0 }, body), refusal);
+      const wrapped = client.withTicket("k", { waitTimeoutMs: 0 }, () => body());
+      await assert.rejects(wrapped, refusal);
+    }
+  });
+
+  test(`the ${name} client uses options that an object inherits`, async () => {
+    await using client = await make();
+    const options = Object.create({ limit: 2, leaseMs: 70_000 });
+    assert.equal((await client.tryAcquire("k", options))?.leaseMs, 70_000);
+    assert.ok(await client.tryAcquire("k", options));
+  });
+
+  test(`the ${name} client reports the call's lease, and a large token`, async () => {
+    await using client = await make();
+    const usual = await client.acquire("usual");
+    const own = await client.acquireSet(["own"], { leaseMs: 60_000.5 });
+    const adopted = await client.adopt(own.handOver(), { leaseMs: 90_000 });
+    assert.deepEqual([usual.leaseMs, own.leaseMs, adopted.leaseMs], [30_000, 60_001, 90_000]);
+    assert.ok(usual.remainingMs <= 30_000);
+    assert.ok(usual.token > Number.MAX_SAFE_INTEGER);
   });
 
   test(`the ${name} client applies the smallest limit`, async () => {
