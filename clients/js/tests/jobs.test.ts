@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type TestContext, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
+import { inspect } from "node:util";
 import {
   connect,
   createClient,
@@ -73,7 +74,9 @@ test("a failed job keeps its key for the minimum hold", async (t) => {
 test("the minimum hold counts from the grant", async (t) => {
   const { client, jobs, isHeldAfter } = rig(t);
   const answer = gate();
-  t.mock.method(client, "tryAcquire", () => answer.opened.then(() => client.acquire("report")));
+  t.mock.method(client, "tryAcquire", () =>
+    answer.opened.then(() => client.acquire("report", LEASE)),
+  );
   const ran = jobs.run("report", LEASE, () => {});
   await isHeldAfter(HOLD_MS / 4 - 1);
   answer.open();
@@ -113,17 +116,130 @@ test("a loss is reported whether or not the job notices it", async (t) => {
   await jobs.close();
 });
 
-test("the lease outlasts the hold, and is not renewed", async (t) => {
+test("the lease outlasts the hold, and is renewed except for node-cron", async (t) => {
   const { client, jobs } = rig(t);
   const asked = t.mock.method(client, "tryAcquire");
   await jobs.shouldRun("short", HOLD_MS);
   await jobs.shouldRun("long", 3 * HOLD_MS);
+  await jobs.run("run", { leaseMs: HOLD_MS }, () => {});
+  await jobs.runTick("tick", new Date(), LEASE, () => {});
   assert.deepEqual(
     asked.mock.calls.map(({ arguments: [, options] }) => [options?.leaseMs, options?.autoExtend]),
     [
       [2 * HOLD_MS, false],
       [3 * HOLD_MS, false],
+      [2 * HOLD_MS, true],
+      [LEASE.leaseMs, true],
     ],
+  );
+});
+
+/** Starts a job that runs until `end` is called, and ignores its signal. */
+async function startJob(jobs: JobCoordinator, options: JobOptions = LEASE) {
+  const work = gate();
+  let ticket!: TicketLike;
+  const ran = jobs.run("report", options, (given) => {
+    ticket = given;
+    return work.opened;
+  });
+  await turn();
+  return { ticket, ran, end: work.open };
+}
+
+const OVERDUE = { name: "TimeoutError", message: /the job report has outlasted its leaseMs/ };
+
+test("a job that outlasts its lease is told to stop, but keeps its key until it ends", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  const { ticket, ran, end } = await startJob(jobs);
+  await isHeldAfter(LEASE.leaseMs - 1);
+  assert.equal(ticket.signal.aborted, false);
+  assert.equal(await isHeldAfter(1), true);
+  assert.throws(() => ticket.signal.throwIfAborted(), OVERDUE);
+  assert.deepEqual([ticket.isLost, ticket.remainingMs], [false, 0]);
+  await assert.rejects(ticket.extend(), OVERDUE);
+  assert.equal(await isHeldAfter(10 * LEASE.leaseMs), true);
+  assert.equal(await jobs.run("report", LEASE, never), false);
+  end();
+  await assert.rejects(ran, OVERDUE);
+  assert.equal(await isHeldAfter(0), false);
+});
+
+test("a job that stops at its signal fails with the signal's reason", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  const wait = ({ signal }: TicketLike) => once(new EventTarget(), "never", { signal });
+  const failed = assert.rejects(jobs.run("report", LEASE, wait), OVERDUE);
+  assert.equal(await isHeldAfter(LEASE.leaseMs), false);
+  await failed;
+});
+
+test("a loss is reported rather than the job's delay", async (t) => {
+  const { client, jobs, isHeldAfter } = rig(t);
+  const { ran, end } = await startJob(jobs);
+  await isHeldAfter(LEASE.leaseMs);
+  client.lose("report");
+  end();
+  await assert.rejects(ran, LostError);
+});
+
+test("extend gives a job more time, and never less", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  const { ticket } = await startJob(jobs);
+  await ticket.extend(2 * LEASE.leaseMs);
+  await ticket.extend(1);
+  await isHeldAfter(2 * LEASE.leaseMs - 1);
+  assert.equal(ticket.signal.aborted, false);
+  await isHeldAfter(1);
+  assert.equal(ticket.signal.aborted, true);
+});
+
+test("a job's time may be longer than a timer's limit", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  const { ticket } = await startJob(jobs, { leaseMs: 2 ** 31 + 999 });
+  await isHeldAfter(2 ** 31 - 1);
+  await isHeldAfter(999);
+  assert.equal(ticket.signal.aborted, false);
+  await isHeldAfter(1);
+  assert.equal(ticket.signal.aborted, true);
+});
+
+test("a job that has ended is never overdue", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  const { ticket, ran, end } = await startJob(jobs);
+  end();
+  assert.equal(await ran, true);
+  await isHeldAfter(LEASE.leaseMs);
+  assert.equal(ticket.signal.aborted, false);
+});
+
+test("close waits for a job that hangs only until its time is up", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  await startJob(jobs);
+  const closed = t.mock.fn();
+  void jobs.close().then(closed);
+  await isHeldAfter(LEASE.leaseMs - 1);
+  assert.equal(closed.mock.callCount(), 0);
+  assert.equal(await isHeldAfter(1), true);
+  assert.equal(closed.mock.callCount(), 1);
+});
+
+test("a job's ticket is logged like the ticket behind it", async (t) => {
+  const { ticket } = await startJob(rig(t).jobs);
+  assert.equal(JSON.parse(JSON.stringify(ticket)).token, `${ticket.token}`);
+  assert.match(inspect(ticket), /report/);
+});
+
+test("a generator is refused as a job", async (t) => {
+  const { jobs, isHeldAfter } = rig(t);
+  function* steps() {}
+  async function* stream() {}
+  for (const job of [steps, stream]) {
+    await assert.rejects(jobs.run("report", LEASE, job), /generator/);
+    await assert.rejects(jobs.runTick("report", new Date(), LEASE, job), /generator/);
+  }
+  assert.equal(await isHeldAfter(0), false);
+  await assert.rejects(
+    jobs.run("report", LEASE, () => stream()),
+    /generator/,
   );
 });
 
@@ -223,17 +339,14 @@ test("paused grants are reported", async () => {
   await assert.rejects(jobs.shouldRun(TICK, LEASE.leaseMs), /grants are paused/);
 });
 
-test("a job that hangs loses its key", async (t) => {
+test("a loss of a real ticket reaches the job", async () => {
   await using server = await Server.start();
   await using client = await connect(server.url, { logger: QUIET });
-  // A real lease of this length would be slow to wait for, and a short hold leaves no time to answer.
-  t.mock.method(client, "tryAcquire", (key: string) =>
-    client.acquire(key, { leaseMs: UNIT_MS, autoExtend: false }),
-  );
   await using jobs = new JobCoordinator(client, { holdMs: LONG_MS });
-  const alive = setInterval(() => {}, LONG_MS);
-  t.after(() => clearInterval(alive));
-  const hang = ({ signal }: TicketLike) => signal.aborted || once(signal, "abort");
-  await assert.rejects(jobs.run("report", LEASE, hang), LostError);
-  await server.empty();
+  const job = async ({ signal }: TicketLike) => {
+    await client.close();
+    signal.throwIfAborted();
+    assert.fail("the signal has not aborted");
+  };
+  await assert.rejects(jobs.run("report", LEASE, job), LostError);
 });
