@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Callable
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -135,5 +136,28 @@ def test_the_smallest_limit_wins_while_its_ticket_lasts(server: ServerThread, ki
             found = await result(client.inspect("k"))
             assert (found.holder_count, len(found.holders)) == (18, 16)
             assert not any(ticket.is_lost for ticket in readers)
+
+    run(main)
+
+
+def test_a_ticket_has_the_calls_lease_and_a_large_token(server: ServerThread, kind: str) -> None:
+    """A column of 32 bits, or a double, must fail in a program's tests as it would in use."""
+
+    async def main() -> None:
+        async with block(CLIENTS[kind](server.url)) as client:
+            reference = (await result(client.acquire("e", lease=60))).hand_over()
+            tickets = {
+                30: await result(client.acquire("a")),
+                40: await result(client.acquire("b", lease=40)),
+                50: await result(client.try_acquire("c", lease=timedelta(seconds=50))),
+                60.5: await result(client.acquire_set(["d"], lease=60.5)),
+                70: await result(client.adopt(reference, lease=70)),
+            }
+            for lease, ticket in tickets.items():
+                (holder,) = (await result(client.inspect(ticket.key))).holders
+                assert ticket.lease == lease
+                assert 0 < ticket.remaining <= lease
+                assert 0 < holder.remaining <= lease
+                assert ticket.token > 2**53
 
     run(main)
