@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import ticketing.sync
@@ -116,13 +117,15 @@ def test_every_form_of_url(start: Start, tmp_path: Path) -> None:
     made, secret = make_certificates(tmp_path), "a-secret-that-is-long-enough"
     settings = {"tls_cert": str(made.server_cert), "tls_key": str(made.server_key)}
     with ServerThread(secret, listen=f"127.0.0.1:0,unix:{tmp_path}/s", **settings) as server:
-        hosts = f"127.0.0.1:{free_ports(1)[0]},localhost:{server.address[1]}"
-        secure = start(f"ticketings://{hosts}?ca_file={made.ca}&lock_timeout=1m", secret=secret)
+        host = f"localhost:{server.address[1]}"
+        secure = start(f"ticketings://{host}?ca_file={made.ca}&lock_timeout=1m", secret=secret)
         local = start(f"ticketing+unix://{tmp_path}/s?secret={secret}")
-        repeated = f"ticketings://{hosts.replace(',', ',ticketings://')}?ca_file={made.ca}"
         with secure.get_lock("名前"):
-            assert not start(repeated, secret=secret).get_lock("名前").acquire(blocking=0.01)
             assert not local.get_lock("名前".encode()).acquire(blocking=0.01)
+        for comma in (",", ",ticketings://"):
+            both = f"ticketings://127.0.0.1:{free_ports(1)[0]}{comma}{host}?ca_file={made.ca}"
+            with pytest.raises(coordination.ToozConnectionError, match=r"refused.*single server"):
+                start(both, secret=secret)
         with pytest.raises(tooz.ToozError, match="auth_failed"):
             start(f"ticketing+unix://{tmp_path}/s")
 
@@ -215,3 +218,63 @@ def test_a_thread_whose_lock_was_lost_leaves_the_next_holder_alone(
     other.start()
     other.join()
     assert (lock.release(), server.counters().tickets) == (False, 1)
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_block_fails_if_its_lock_was_lost(
+    start: Start, server: ServerThread, shared: bool
+) -> None:
+    lock = start(server.url).get_lock(b"k")
+    with pytest.raises(tooz.ToozError, match="b'k' was lost"), lock(shared=shared):
+        lock.break_()
+    with lock:
+        assert lock.release()  # tooz allows that, and it is no loss.
+
+
+def test_a_blocks_own_error_outranks_a_loss_and_a_failed_release(
+    start: Start, server: ServerThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail_after(step: Callable[[], object]) -> None:
+        with lock:
+            step()
+            raise ZeroDivisionError
+
+    def refuse_releases() -> None:
+        refusal = Mock(side_effect=ticketing.AuthError("the secret has changed"))
+        monkeypatch.setattr(ticketing.sync.Ticket, "release", refusal)
+
+    lock = start(server.url).get_lock(b"k")
+    for step in (lock.break_, refuse_releases):
+        with pytest.raises(ZeroDivisionError):
+            fail_after(step)
+
+
+def test_acquired_is_true_only_while_the_lock_is_held(start: Start, server: ServerThread) -> None:
+    lock = start(server.url).get_lock(b"k")
+    assert lock.acquired is False
+    with lock:
+        assert lock.acquired is True
+    assert lock.acquired is False
+    assert (lock.acquire(), lock.break_(), lock.acquired) == (True, True, False)
+
+
+def test_a_text_does_not_make_a_lock_shared(start: Start, server: ServerThread) -> None:
+    with pytest.raises(tooz.ToozError, match=r"shared must be True or False \(got 'false'\)"):
+        start(server.url).get_lock(b"k").acquire(shared="false")
+
+
+def test_an_unanswered_wait_is_no_conflict_on_a_cluster_without_inspect(
+    start: Start, server: ServerThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The server misses the end of the wait, and then refuses `inspect`. The key is free."""
+    acquire = ticketing.sync.Client.acquire
+
+    def miss_waits(client: ticketing.sync.Client, key: bytes, **options: Any) -> Any:
+        if options["wait_timeout"]:
+            raise ticketing.WaitTimeoutError("no server answered")
+        return acquire(client, key, **options)
+
+    refusal = Mock(side_effect=ticketing.InvalidArgumentError("upgrade_pending"))
+    monkeypatch.setattr(ticketing.sync.Client, "acquire", miss_waits)
+    monkeypatch.setattr(ticketing.sync.Client, "inspect", refusal)
+    assert start(server.url).get_lock(b"k").acquire(blocking=1)

@@ -30,9 +30,11 @@ def find_conflict(
     if error.__cause__ is not None:
         raise ConnectionFailedError(f"{error}: {error.__cause__}") from error
     found = _inspect(client, keys)
-    if found is None or any(_blocks(one, limit) for one in found.values()):
+    if found is None and error.ended_by_server:
+        return None
+    if found is not None and any(_blocks(one, limit) for one in found.values()):
         return found
-    # The holder has left, or a pause has ended, since the server's refusal.
+    # Since the wait ended, the holder has left, a pause has ended, or the server has come back.
     try:
         return try_again()
     except WaitTimeoutError:
