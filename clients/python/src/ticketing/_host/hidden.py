@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Generic, TypeVar
+from typing import Generic, Self, TypeVar
 
 _T_co = TypeVar("_T_co", covariant=True)
 
@@ -31,6 +31,16 @@ class HiddenBytes(bytes):
         return "<hidden>"
 
     __str__ = __repr__
+
+
+class FoundSecret(HiddenBytes):
+    """A secret from the environment or a file. It comes out of a pickle empty."""
+
+    def __reduce__(self) -> tuple[type[FoundSecret], tuple[()]]:
+        return FoundSecret, ()
+
+    def __deepcopy__(self, memo: dict[int, object]) -> Self:
+        return self
 
 
 @contextmanager
