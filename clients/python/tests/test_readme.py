@@ -15,7 +15,7 @@ import ticketing
 import ticketing.sync
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerThread
-from waiting import LONG
+from waiting import LONG, revoke
 
 from tools.testing.code_blocks import code_blocks, parse_blocks
 
@@ -139,3 +139,23 @@ def test_the_handler_for_sigterm_frees_the_key(example: str, start: str, wait: s
         program.terminate()
         program.wait(LONG)
         assert server.counters().tickets == 0
+
+
+@pytest.mark.parametrize("example", ["quickstart.py", "first_lock.py"])
+def test_the_first_example_fails_if_its_lock_is_lost(example: str, server: ServerThread) -> None:
+    """The example doesn't look at its ticket, so only the end of its block can report the loss."""
+    text = (ROOT / "examples" / example).read_text("utf-8")
+    text = re.sub(r"print.*", "print(ticket.token, flush=True); input()", text)
+    with subprocess.Popen(
+        [sys.executable, "-c", text],
+        env={**clean_environment(), "TICKETING_URL": server.url},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as program:
+        assert program.stdout is not None
+        revoke(server, "orders/42", int(program.stdout.readline()))
+        _, errors = program.communicate("\n", LONG)
+    assert program.returncode == 1
+    assert "LostError" in errors
