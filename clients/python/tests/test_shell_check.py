@@ -19,11 +19,12 @@ import ticketing.sync
 from scripted import welcome
 from server_side import decode_request, encode_reply
 from shell import COMMAND, environment, finish
+from ticketing import _options
 from ticketing._cli import check as check_module
 from ticketing._cli import connection as connection_module
 from ticketing._cli import survey
 from ticketing._cli.main import main
-from ticketing._core.urls import Endpoint
+from ticketing._core.urls import Endpoint, parse_url
 from ticketing._wire import constants_gen as c
 from ticketing_conformance.polling import eventually
 from ticketing_server.testing import (
@@ -100,6 +101,19 @@ def test_a_wrong_endpoint_fails_beside_one_that_works(server: ServerThread, refu
     assert done.returncode == 69
     assert ["FAILED" in line for line in done.stdout.splitlines()] == [False, False, True, False]
     assert f"{refusing}: connection refused" in done.stderr
+
+
+def test_a_failure_of_the_default_address_says_that_the_url_is_unset(
+    check: Check, refusing: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """REQ-URL-UNSET"""
+    hint = "; TICKETING_URL is unset, so the client tried the default address"
+    with ServerThread(SECRET) as server:
+        for url, expected in ((f"ticketing://{refusing}", 69), (server.url, 77)):
+            monkeypatch.setattr(_options, "DEFAULT_TARGET", parse_url(url))
+            code, found = check("")
+            assert (code, found["problems"][0].endswith(hint)) == (expected, True)
+            assert hint not in check(url)[1]["problems"][0]
 
 
 def test_a_wrong_setting_is_a_usage_error() -> None:
