@@ -158,6 +158,30 @@ def test_one_reference_stands_for_a_set(server: ServerThread) -> None:
     assert_empty(server)
 
 
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [
+        ("run staging/a k -c true", True),
+        ("run k --quiet -c true", True),
+        ("acquire k --lease 100ms", True),
+        ("inspect k", True),
+        ("run staging/k -c true", False),
+        ("ping", False),
+    ],
+)
+def test_a_key_without_the_prefix_of_the_variable_gets_one_warning(
+    server: ServerThread, line: str, warns: bool
+) -> None:
+    """REQ-URL-PREFIXVARIABLE"""
+    done = finish(server.url, *line.split(), TICKETING_KEY_PREFIX="staging/")
+    warning = (
+        "ticketing: TICKETING_KEY_PREFIX is 'staging/', but this command doesn't add it to 'k';"
+        " to share a key with clients that use the prefix, write 'staging/k'\n"
+    )
+    assert (done.returncode, done.stderr) == (0, warning if warns else "")
+    assert_empty(server)
+
+
 def test_ping_reports_whether_the_server_responds() -> None:
     with ServerThread() as server:
         done = finish(server.url, "ping")

@@ -8,6 +8,7 @@ import signal
 import sys
 from collections.abc import Sequence
 
+from ticketing._cli.key_prefix import warn_about_prefix
 from ticketing._cli.outcomes import Exit, say, say_error, say_warning
 from ticketing._cli.requests import (
     AnyRequest,
@@ -29,6 +30,7 @@ def main(words: Sequence[str] | None = None) -> int:
         say(error)
         return Exit.USAGE
     log.sink = say_error if getattr(request, "quiet", False) else say_warning
+    warn_about_prefix(request)
     if isinstance(request, BenchRequest):
         from ticketing._cli.bench import bench
 

@@ -23,6 +23,9 @@ from ticketing.errors import (
 CONNECT_FOR_S = 3.0
 """How many seconds to keep trying to connect, unless `--wait` is longer. This is long enough for a
 cluster to elect a new leader."""
+PREFIX_VARIABLE = "TICKETING_KEY_PREFIX"
+"""The command has its own warning about this variable, because the client's warning names an option
+that the command lacks."""
 
 
 class Exit(enum.IntEnum):
@@ -84,7 +87,7 @@ def escaped(text: str | bytes) -> str:
 
 def say_warning(level: str, text: str) -> None:
     """Print a line of the client's log, if it is a warning or an error."""
-    if level in ("warning", "error"):
+    if level in ("warning", "error") and not text.startswith(PREFIX_VARIABLE):
         say(text)
 
 
