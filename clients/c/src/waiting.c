@@ -105,10 +105,10 @@ void tk_condition_init(pthread_cond_t *condition)
     pthread_condattr_destroy(&attributes);
 }
 
-static void sleep_until(ticketing_call *call, int64_t until_ns)
+void tk_condition_wait(pthread_cond_t *condition, pthread_mutex_t *lock, int64_t until_ns)
 {
     if (until_ns == TK_NEVER) {
-        pthread_cond_wait(&call->ended, &call->client->lock);
+        pthread_cond_wait(condition, lock);
         return;
     }
     struct timespec until = {0, 0};
@@ -119,9 +119,9 @@ static void sleep_until(ticketing_call *call, int64_t until_ns)
     until.tv_sec += left_ns / TK_NS_PER_S;
     until.tv_nsec = left_ns % TK_NS_PER_S;
 #ifdef __APPLE__
-    pthread_cond_timedwait_relative_np(&call->ended, &call->client->lock, &until);
+    pthread_cond_timedwait_relative_np(condition, lock, &until);
 #else
-    pthread_cond_timedwait(&call->ended, &call->client->lock, &until);
+    pthread_cond_timedwait(condition, lock, &until);
 #endif
 }
 
@@ -146,7 +146,7 @@ static void wait_for_pump(ticketing_client *client, ticketing_call *call, int64_
         tk_list_append(waiting_for(call->canceller), &call->cancellable);
     pthread_cleanup_push(abandon_wait, call);
     tk_restore_thread_cancel(client);
-    sleep_until(call, until_ns);
+    tk_condition_wait(&call->ended, &client->lock, until_ns);
     pthread_cleanup_pop(0);
     tk_list_remove(&call->waiting);
     tk_list_remove(&call->cancellable);

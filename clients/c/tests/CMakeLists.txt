@@ -33,22 +33,34 @@ add_executable(event_loop ../examples/event_loop.c)
 target_link_libraries(event_loop PRIVATE ticketing)
 target_compile_options(event_loop PRIVATE -Wall -Wextra)
 
+add_library(plugin MODULE plugin.c)
+target_link_libraries(plugin PRIVATE ticketing)
+add_executable(plugin_host plugin_host.c)
+target_link_libraries(plugin_host PRIVATE ${CMAKE_DL_LIBS})
+
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md)
 file(READ ../README.md readme)
 string(REGEX MATCH "```cpp\n([^`]*try_acquire[^`]*)```" block "${readme}")
 file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
 
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
-                           sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp)
+                           sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp
+                           renewal_test.cpp keeper_test.cpp)
 target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
-add_dependencies(server_test event_loop)
+add_dependencies(server_test event_loop plugin plugin_host)
 target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>"
+                                               PLUGIN="$<TARGET_FILE:plugin>" PLUGIN_HOST="$<TARGET_FILE:plugin_host>"
+                                               IS_SHARED=$<BOOL:${BUILD_SHARED_LIBS}>
                                                LAUNCHER="${PROJECT_SOURCE_DIR}/../test-server.sh")
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
-foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test)
+foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test
+              renewal_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
 endforeach()
 add_test(NAME slow COMMAND server_test slow)
+add_test(NAME slow_keeper_test COMMAND server_test keeper_test.cpp)
+# A forked child starts a thread of its own, which ThreadSanitizer refuses by default.
+set_tests_properties(slow_keeper_test PROPERTIES ENVIRONMENT TSAN_OPTIONS=die_after_fork=0)

@@ -1,6 +1,7 @@
 // Tests host names, socket options and TLS.
 #include "resolver.hpp"
 #include "server.hpp"
+#include "tls.hpp"
 
 #include <arpa/inet.h>
 #include <atomic>
@@ -104,44 +105,6 @@ TEST(closing_needs_no_resolver)
     drop_connection(client);
     client.close();
     shared().expect_empty();
-}
-
-// A private CA, and a server that asks for a client certificate and has one for 127.0.0.1 and two names.
-struct Tls {
-    Folder folder;
-    std::optional<Server> server;
-
-    Tls()
-    {
-        certify("ca", "");
-        for (const char *name : {"server", "client"})
-            certify(name,
-                    " -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1,DNS:a.nodes.test,DNS:lock_server"
-                    " -addext basicConstraints=critical,CA:FALSE");
-        server.emplace(std::vector<std::string>{"--tls-cert", folder / "server.pem", "--tls-key", folder / "server.key",
-                                                "--tls-client-ca", folder / "ca.pem"});
-    }
-
-    void certify(const std::string &name, const std::string &more) const
-    {
-        folder.run("openssl req -x509 -newkey ec -nodes -days 2 -pkeyopt ec_paramgen_curve:P-256 -subj /CN=" + name +
-                   " -keyout " + name + ".key -out " + name + ".pem" + more);
-    }
-
-    ticketing::Options options() const
-    {
-        ticketing::Options options;
-        options.tls_ca = folder / "ca.pem";
-        options.tls_cert = folder / "client.pem";
-        options.tls_key = folder / "client.key";
-        return options;
-    }
-};
-
-static Tls &tls()
-{
-    static Tls made;
-    return made;
 }
 
 TEST(mutual_tls_needs_a_client_certificate_and_a_trusted_ca)

@@ -126,8 +126,7 @@ void expect_losses(Server &server, const ticketing::Options &options,
     CHECK(ticketing_begin_acquire(unread.get(), &key, 1, nullptr, &answered, nullptr) == TICKETING_OK);
     pollfd reply = {ticketing_descriptor(unread.get()), POLLIN, 0};
     CHECK(poll(&reply, 1, static_cast<int>(patience().count())) == 1);
-    auto reference = [](const Ticket &ticket) { return std::to_string(ticket.token()) + ":" + ticket.key(); };
-    auto body = [&](Ticket &ticket) { lose({reference(ticket), reference(begun), reference(behind)}); };
+    auto body = [&](Ticket &ticket) { lose({reference_to(ticket), reference_to(begun), reference_to(behind)}); };
 
     CHECK(error_of([&] { scoped.with_ticket("scoped", body, fixed_lease(1h)); }).reason() == TICKETING_LOST_NOT_HELD);
     ticketing_begin_release(begun.get(), &call);
@@ -155,6 +154,42 @@ void run_in_threads(int count, const std::function<void(int)> &run)
         threads.emplace_back(run, at);
     for (std::thread &thread : threads)
         thread.join();
+}
+
+void in_a_child(const std::function<void()> &body)
+{
+    pid_t child = fork();
+    if (child == 0) {
+        alarm(static_cast<unsigned>(patience() / 1s));
+        body();
+        _exit(0);
+    }
+    int status;
+    CHECK(waitpid(child, &status, 0) == child && status == 0);
+}
+
+std::string standard_error_of(const std::function<void()> &body)
+{
+    Folder folder;
+    int saved = dup(STDERR_FILENO), file = open((folder / "errors").c_str(), O_WRONLY | O_CREAT, 0600);
+    dup2(file, STDERR_FILENO);
+    body();
+    dup2(saved, STDERR_FILENO);
+    close(saved);
+    close(file);
+    std::ifstream written(folder / "errors");
+    return {std::istreambuf_iterator<char>(written), {}};
+}
+
+NewThreads::NewThreads()
+{
+    std::thread([] {}).join(); // ThreadSanitizer starts a thread of its own with the program's first.
+    static const int at_rest = [] {
+        std::this_thread::sleep_for(unit()); // The kernel lists a joined thread a moment longer.
+        return resources().second;
+    }();
+    before_ = at_rest;
+    eventually("the earlier threads have ended", [this] { return count() == 0; });
 }
 
 std::pair<int, int> resources() { return {entries("/proc/self/fd"), entries("/proc/self/task")}; }
@@ -241,7 +276,8 @@ void Server::expect_empty() const
 
 int main(int count, char **words)
 {
-    for (const char *name : {"URL", "SECRET", "SECRET_FILE", "CA_FILE", "CLIENT_CERT_FILE", "CLIENT_KEY_FILE"})
+    for (const char *name :
+         {"URL", "SECRET", "SECRET_FILE", "CA_FILE", "CLIENT_CERT_FILE", "CLIENT_KEY_FILE", "KEY_PREFIX"})
         unsetenv(("TICKETING_" + std::string(name)).c_str());
     int passed = 0;
     for (const Test &test : tests()) {

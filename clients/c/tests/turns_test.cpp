@@ -3,40 +3,20 @@
 
 #include <csignal>
 #include <poll.h>
-#include <sys/wait.h>
 #include <thread>
-#include <unistd.h>
 
 using std::chrono::steady_clock;
 using std::this_thread::sleep_for;
 
-static AcquireOptions renewed(std::chrono::nanoseconds lasts) { return {lasts}; }
-
-// Runs `body` in a forked child, which exits without destructors unless `body` calls exit().
-static void in_a_child(const std::function<void()> &body)
-{
-    pid_t child = fork();
-    if (child == 0) {
-        alarm(static_cast<unsigned>(patience() / 1s));
-        body();
-        _exit(0);
-    }
-    int status;
-    CHECK(waitpid(child, &status, 0) == child && status == 0);
-}
-
-// REQ-HOST-TURNS: the server closes the connection during every step, after three silent seconds.
-SLOW_TEST(a_check_between_long_steps_keeps_the_ticket)
+// REQ-HOST-TURNS: the server can't report the loss, because it has closed the idle connection.
+SLOW_TEST(a_check_after_a_long_step_reconnects_and_finds_a_loss)
 {
     Server server({"--keepalive", "1s"});
-    auto step = 3s + 5 * unit();
     Client client(server.url(), server.patient_options());
-    Ticket ticket = client.acquire("k", renewed(7 * step / 2));
-    for (int i = 0; i < 4; i++) {
-        sleep_for(step);
-        CHECK(!ticket.lost());
-    }
-    ticket.release();
+    Ticket ticket = client.acquire("k", fixed_lease(1h));
+    eventually("the connection is closed", [&] { return server.count("connections") == 0; });
+    Client(server.url(), server.patient_options()).adopt(reference_to(ticket)).release();
+    CHECK(ticket.lost());
 }
 
 // REQ-SCOPE-REPORT: the server can't report the loss, because it has closed the idle connections.
@@ -56,7 +36,7 @@ SLOW_TEST(a_silent_server_holds_up_neither_frequent_checks_nor_an_event_loop)
 {
     Server server;
     Client plain(server.url(), server.patient_options()), looping(server.url(), server.patient_options());
-    Ticket often = plain.acquire("a", renewed(1h)), seldom = looping.acquire("b", renewed(1h));
+    Ticket often = plain.acquire("a", renewed_lease(1h)), seldom = looping.acquire("b", renewed_lease(1h));
     ticketing_process(looping.get());
     often.check();
     server.signal(SIGSTOP);
@@ -82,7 +62,7 @@ SLOW_TEST(a_hook_may_free_the_ticket_that_is_being_checked)
             ticket.reset();
     };
     Client client(shared().url(), options);
-    ticket = client.acquire("k", renewed(1h));
+    ticket = client.acquire("k", renewed_lease(1h));
     drop_connection(client);
     while (ticket) {
         sleep_for(5 * unit());
@@ -109,7 +89,8 @@ SLOW_TEST(an_inherited_ticket_is_lost_when_its_lease_ends)
 {
     Client client(shared().url(), shared().patient_options());
     Ticket lasting = client.acquire("a", fixed_lease(1h));
-    Ticket awaited = client.acquire("b", renewed(3 * unit())), polled = client.acquire("c", fixed_lease(3 * unit()));
+    Ticket awaited = client.acquire("b", renewed_lease(3 * unit())),
+           polled = client.acquire("c", fixed_lease(3 * unit()));
     in_a_child([&] {
         CHECK(!lasting.lost() && !lasting.wait_lost(1ms) && lasting.remaining() == 0ms);
         CHECK(status_of([&] { lasting.check(); }) == TICKETING_CLOSED);
@@ -126,7 +107,7 @@ SLOW_TEST(a_child_adopts_what_was_handed_over_before_the_fork)
 {
     Client client(shared().url(), shared().patient_options());
     std::string reference = client.acquire("k", fixed_lease(1h)).hand_over();
-    in_a_child([&] { client.adopt(reference, renewed(1h)).release(); });
+    in_a_child([&] { client.adopt(reference, renewed_lease(1h)).release(); });
     shared().expect_empty();
 }
 

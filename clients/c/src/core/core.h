@@ -250,6 +250,7 @@ struct tk_core {
     size_t pending_cleanups; /* how many of them are release or cancel requests */
     struct tk_list *unsent;  /* the first request not yet written on this connection */
     struct tk_table tickets;
+    size_t renewed_tickets; /* how many of them are TK_HELD and have `auto_extend` */
     struct tk_waits waits;
     struct tk_list done, notices;
     struct tk_alarm close_alarm;

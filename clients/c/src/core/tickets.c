@@ -176,6 +176,7 @@ void tk_ticket_deliver(struct tk_ticket *ticket, int64_t now_ns)
         tk_settle(core, request, NULL, &error);
     } else {
         ticket->state = TK_HELD;
+        core->renewed_tickets += ticket->auto_extend;
         ticket->granted_ns = now_ns;
         tk_ticket_schedule_deadline(ticket);
         tk_notify(core,
@@ -329,6 +330,7 @@ static void complete_loss_calls(struct tk_ticket *ticket)
 void tk_ticket_remove(struct tk_ticket *ticket, enum tk_ticket_state state)
 {
     struct tk_core *core = ticket->core;
+    core->renewed_tickets -= ticket->state == TK_HELD && ticket->auto_extend;
     ticket->state = state;
     if (state != TK_LOST || ticket->reason != TICKETING_LOST_EXPIRED)
         tk_table_remove(&core->tickets, &ticket->entry);

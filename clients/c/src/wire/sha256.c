@@ -20,6 +20,8 @@ void tk_start_crypto(void)
 #endif
 }
 
+void tk_free_thread_crypto(void) { OPENSSL_thread_stop(); }
+
 void tk_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
 {
     EVP_Digest(data, size, digest, NULL, EVP_sha256(), NULL);
@@ -37,6 +39,8 @@ void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t s
 #else
 
 void tk_start_crypto(void) {}
+
+void tk_free_thread_crypto(void) {}
 
 /* FIPS 180-4, section 4.2.2: the fractional parts of the cube roots of the first 64 primes. */
 static const uint32_t round_constants[64] = {

@@ -99,6 +99,8 @@ bool tk_wire_error_closes(uint8_t code);
 
 /* Call this before anything else uses OpenSSL. */
 void tk_start_crypto(void);
+/* Frees what OpenSSL keeps for the calling thread, which may still use OpenSSL afterwards. */
+void tk_free_thread_crypto(void);
 /*
  * Hash functions for inputs of up to a few hundred bytes. They use OpenSSL if it was enabled at
  * build time.
