@@ -3,4 +3,4 @@
 # Without "whitespace --folder", `dotnet format` would check nothing here, and succeed.
 set -eu
 cd "$(dirname "$0")"
-exec dotnet format whitespace --folder --exclude build released src/Wire/ConstantsGen.cs "$@"
+exec dotnet format whitespace --folder --exclude build src/Wire/ConstantsGen.cs "$@"

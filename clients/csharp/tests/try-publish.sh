@@ -23,10 +23,12 @@ publishes() {
     fi
 }
 
-if [ "$major" -lt 10 ]; then
-    publishes .NETStandard client/src
-else
+if [ "$major" -ge 10 ]; then
     publishes .NETCoreApp client/src
+elif dotnet publish client/src -nologo -v quiet --disable-build-servers > log || ! grep -q NETSDK1129 log; then
+    echo "with two targets, dotnet publish must fail and ask for a framework" >&2
+    cat log >&2
+    exit 1
 fi
 publishes .NETCoreApp client/src -f "net$major.0"
 
