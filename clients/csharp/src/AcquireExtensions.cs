@@ -59,16 +59,14 @@ namespace Ticketing
             this ITicketingClient client, string reference, CancellationToken cancellationToken) =>
             client.AdoptAsync(reference, null, cancellationToken);
 
-        /// <summary>Waits for a key for a limited time. Returns null if it was not granted in time.</summary>
-        /// <remarks>An outage can also give null. To tell it from a held key, acquire with a <c>WaitTimeout</c>, and check
-        /// <see cref="TicketingException.EndedByServer"/>.</remarks>
+        /// <summary>Waits for a key for a limited time. Returns null if a server ended the wait.</summary>
+        /// <exception cref="TicketingException"><see cref="ErrorKind.Timeout"/> if no server answered in time.</exception>
         public static Task<Ticket?> TryAcquireAsync(
             this ITicketingClient client, LockKey key, TimeSpan timeout, CancellationToken cancellationToken) =>
             client.TryAcquireAsync(key, timeout, null, cancellationToken);
 
-        /// <summary>Waits for a key for a limited time. Returns null if it was not granted in time.</summary>
-        /// <remarks>An outage can also give null. To tell it from a held key, acquire with a <c>WaitTimeout</c>, and check
-        /// <see cref="TicketingException.EndedByServer"/>.</remarks>
+        /// <summary>Waits for a key for a limited time. Returns null if a server ended the wait.</summary>
+        /// <exception cref="TicketingException"><see cref="ErrorKind.Timeout"/> if no server answered in time.</exception>
         public static Task<Ticket?> TryAcquireAsync(
             this ITicketingClient client, LockKey key, TimeSpan timeout, AcquireOptions? options = null,
             CancellationToken cancellationToken = default) =>
@@ -77,9 +75,8 @@ namespace Ticketing
                                 cancellationToken)
                 : TryAsync(timeout, options, timed => client.AcquireAsync(key, timed, cancellationToken));
 
-        /// <summary>Waits for a set of keys for a limited time. Returns null if it was not granted in time.</summary>
-        /// <remarks>An outage can also give null. To tell it from a held key, acquire with a <c>WaitTimeout</c>, and check
-        /// <see cref="TicketingException.EndedByServer"/>.</remarks>
+        /// <summary>Waits for a set of keys for a limited time. Returns null if a server ended the wait.</summary>
+        /// <exception cref="TicketingException"><see cref="ErrorKind.Timeout"/> if no server answered in time.</exception>
         public static Task<Ticket?> TryAcquireSetAsync(
             this ITicketingClient client, IEnumerable<LockKey> keys, TimeSpan timeout, AcquireOptions? options = null,
             CancellationToken cancellationToken = default) =>
@@ -88,9 +85,8 @@ namespace Ticketing
                                 isTry: true, cancellationToken)
                 : TryAsync(timeout, options, timed => client.AcquireSetAsync(keys, timed, cancellationToken));
 
-        /// <summary>Waits for a set of string keys for a limited time. Returns null if it was not granted in time.</summary>
-        /// <remarks>An outage can also give null. To tell it from a held key, acquire with a <c>WaitTimeout</c>, and check
-        /// <see cref="TicketingException.EndedByServer"/>.</remarks>
+        /// <summary>Waits for a set of string keys for a limited time. Returns null if a server ended the wait.</summary>
+        /// <exception cref="TicketingException"><see cref="ErrorKind.Timeout"/> if no server answered in time.</exception>
         public static Task<Ticket?> TryAcquireSetAsync(
             this ITicketingClient client, IEnumerable<string> keys, TimeSpan timeout, AcquireOptions? options = null,
             CancellationToken cancellationToken = default) =>
@@ -112,7 +108,7 @@ namespace Ticketing
             {
                 return await acquire(Timed(timeout, options)).ConfigureAwait(false);
             }
-            catch (TicketingException late) when (late.IsTimeout)
+            catch (TicketingException late) when (late.EndedByServer)
             {
                 return null;
             }

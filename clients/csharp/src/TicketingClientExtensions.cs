@@ -32,10 +32,7 @@ namespace Ticketing
                                                        AcquireOptions? options = null,
                                                        CancellationToken cancellationToken = default)
         {
-            // Programs that mock the client may have stubbed only the set call, but a set can't be shared.
-            var acquiring = options?.HasSharing == true ? client.AcquireAsync(key, options, cancellationToken)
-                                                        : client.AcquireSetAsync(new[] { key }, options, cancellationToken);
-            var ticket = await acquiring.ConfigureAwait(false);
+            var ticket = await client.AcquireAsync(key, options, cancellationToken).ConfigureAwait(false);
             return await ticket.HoldAsync(body, cancellationToken).ConfigureAwait(false);
         }
 

@@ -2,6 +2,7 @@ using System;
 using System.Collections.Generic;
 using System.Net;
 using System.Net.Sockets;
+using System.Reflection;
 using System.Threading;
 using System.Threading.Tasks;
 using Ticketing.Testing;
@@ -35,6 +36,56 @@ namespace Ticketing.Tests
             Assert.Equal(TimeSpan.FromHours(1), (await waiting)!.Lease);
             client.Dispose();
             Assert.Equal(LostReason.Closed, (await waiting)!.LostReason);
+        }
+
+        [Theory]
+        [InlineData(true)]
+        [InlineData(false)]
+        public async Task ATimedTryFailsInAnOutage(bool isWrapped)
+        {
+            var options = new ClientOptions { Log = (level, text) => { } };
+            await using var own = new TicketingClient($"ticketing+unix:///tmp/{Guid.NewGuid():N}", options);
+            var client = isWrapped ? Wrapper.Around(own) : own;
+            var calls = new Func<Task>[]
+            {
+                () => client.TryAcquireAsync("k", Unit),
+                () => client.TryAcquireSetAsync(new[] { "a", "b" }, Unit),
+            };
+            foreach (var call in calls)
+            {
+                var outage = await Assert.ThrowsAsync<TicketingException>(call);
+                Assert.Equal((ErrorKind.Timeout, false), (outage.Kind, outage.EndedByServer));
+            }
+        }
+
+        [Fact]
+        public async Task AWrappedClientGetsTheCallsForOneKey()
+        {
+            await using var own = new FakeServer().Client;
+            var client = Wrapper.Around(own);
+            await client.WithTicketAsync("k", async (ticket, token) => Assert.Null(await client.TryAcquireAsync("k", Unit)));
+            Assert.Equal("AcquireAsync AcquireAsync", string.Join(" ", ((Wrapper)client).Calls));
+        }
+
+        /// <summary>Without <see cref="InferredAcquireOptions"/>, <c>new()</c> could also mean a cancellation
+        /// token, and these calls would not compile.</summary>
+        [Fact]
+        public async Task TheOptionsOfASetOfStringsNeedNoTypeName()
+        {
+            await using ITicketingClient client = new FakeServer().Client;
+            var keys = new[] { "a", "b" };
+            var lease = TimeSpan.FromMinutes(1);
+            var calls = new Func<Task<Ticket?>>[]
+            {
+                async () => await client.AcquireSetAsync(keys, new() { Lease = lease }),
+                async () => await client.AcquireSetAsync(keys, options: new() { Lease = lease }),
+                () => client.TryAcquireSetAsync(keys, new() { Lease = lease }),
+            };
+            foreach (var call in calls)
+            {
+                await using var ticket = await call();
+                Assert.Equal((2, lease), (ticket!.Keys.Count, ticket.Lease));
+            }
         }
 
         [Theory]
@@ -112,6 +163,27 @@ namespace Ticketing.Tests
             var later = await Assert.ThrowsAsync<TicketingException>(() => client.PingAsync());
             Assert.IsType<InvalidOperationException>(later.InnerException);
             await EventuallyAsync("the loss is reported", () => token.IsCancellationRequested);
+        }
+
+        /// <summary>Another implementation of the interface, like a program's mock or decorator.</summary>
+        public class Wrapper : DispatchProxy
+        {
+            private ITicketingClient? inner;
+
+            internal List<string> Calls { get; } = new List<string>();
+
+            internal static ITicketingClient Around(ITicketingClient client)
+            {
+                var wrapper = Create<ITicketingClient, Wrapper>();
+                ((Wrapper)wrapper).inner = client;
+                return wrapper;
+            }
+
+            protected override object? Invoke(MethodInfo? method, object?[]? arguments)
+            {
+                Calls.Add(method!.Name);
+                return method.Invoke(inner, arguments);
+            }
         }
     }
 }

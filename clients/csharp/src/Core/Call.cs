@@ -30,7 +30,7 @@ namespace Ticketing.Core
         internal Task<T> CallersTask =>
             SynchronizationContext.Current == null && TaskScheduler.Current == TaskScheduler.Default ? Task : ViaPoolAsync();
 
-        /// <summary>Whether a held key or the end of the wait gives null instead of an error.</summary>
+        /// <summary>Whether a held key, or a wait that a server ends, gives null instead of an error.</summary>
         internal bool IsTry { get; set; }
 
         /// <summary>The registration with the caller's cancellation token, which ends with the call.</summary>
@@ -40,7 +40,7 @@ namespace Ticketing.Core
         {
             if (failure == null)
                 source.TrySetResult(result(ticket));
-            else if (IsTry && (failure.Kind == ErrorKind.Held || failure.Kind == ErrorKind.Timeout))
+            else if (IsTry && (failure.Kind == ErrorKind.Held || failure.EndedByServer))
                 source.TrySetResult(default!);
             else
                 source.TrySetException(failure.ToException());
