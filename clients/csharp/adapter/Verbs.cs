@@ -172,7 +172,7 @@ namespace Ticketing.Adapter
                 SecretBytes = fields.ContainsKey("secret") ? fields.Bytes("secret") : null,
                 Label = fields.Text("label"),
                 Name = fields.Text("name"),
-                KeyPrefix = fields.ContainsKey("key_prefix") ? fields.Bytes("key_prefix") : null,
+                KeyPrefixBytes = fields.ContainsKey("key_prefix") ? fields.Bytes("key_prefix") : null,
                 ClientId = fields.ContainsKey("client_id") ? fields.Number("client_id") : (ulong?)null,
                 Seed = fields.ContainsKey("seed") ? fields.Bytes("seed") : null,
                 Fingerprint = fields.ContainsKey("fingerprint") ? fields.Bytes("fingerprint") : null,

@@ -1,21 +1,37 @@
 using System;
+using System.ComponentModel;
 using System.Diagnostics;
 using System.Security.Cryptography.X509Certificates;
 
 namespace Ticketing
 {
-    /// <summary>Client settings. The client takes a copy when it connects.</summary>
+    /// <summary>Client settings. The client takes a copy when it is created.</summary>
+    /// <remarks>System.Text.Json and Json.NET read the secret, but don't write it.</remarks>
     public sealed class ClientOptions
     {
+#if !NET
+        /// <summary>Makes System.Text.Json refuse to write the options, because it can't write a delegate. The build
+        /// for .NET Standard lacks the attribute that hides the secret from it.</summary>
+        [EditorBrowsable(EditorBrowsableState.Never)]
+        [System.Runtime.Serialization.IgnoreDataMember]
+        public Action WouldRevealSecret { get; } = () => { };
+#endif
+
         /// <summary>The secret that clients and servers share, up to 1,024 bytes. Never put it in the
         /// URL.</summary>
         /// <remarks>Default: the environment variable <c>TICKETING_SECRET</c>, or else the first secret in the
         /// file that <c>TICKETING_SECRET_FILE</c> names, or else an empty secret. That file is read again
         /// for each new connection.</remarks>
+#if NET
+        [System.Text.Json.Serialization.JsonConverter(typeof(Json.SecretJsonConverter))]
+#endif
         public string? Secret { get; set; }
 
         /// <summary>The shared secret as raw bytes, for binary secrets. Set either this or <see
         /// cref="Secret"/>, but not both.</summary>
+#if NET
+        [System.Text.Json.Serialization.JsonConverter(typeof(Json.SecretBytesJsonConverter))]
+#endif
         public byte[]? SecretBytes { get; set; }
 
         /// <summary>The name that identifies this client in the server logs and in <see
@@ -26,9 +42,11 @@ namespace Ticketing
 
         /// <summary>A prefix added to every key sent to the server. It counts towards the 128-byte limit.
         /// Tickets report their keys without the prefix.</summary>
-        /// <remarks>If you bind these options from configuration, assign this property yourself. The binder's
-        /// source generator, which trimming and AOT turn on, skips it silently.</remarks>
-        public LockKey KeyPrefix { get; set; }
+        public string? KeyPrefix { get; set; }
+
+        /// <summary>The prefix as raw bytes, for binary keys. Set either this or <see cref="KeyPrefix"/>, but not
+        /// both.</summary>
+        public byte[]? KeyPrefixBytes { get; set; }
 
         /// <summary>The default options for every acquire call.</summary>
         public AcquireOptions? Defaults { get; set; }
@@ -75,6 +93,14 @@ namespace Ticketing
         /// <summary>The client's label, for deterministic tests. It must be 1 to 64 bytes of UTF-8,
         /// without control characters. Default: <c>name;csharp/version</c>.</summary>
         public string? Label { get; set; }
+
+        /// <summary>Tells Json.NET not to write <see cref="Secret"/>.</summary>
+        [EditorBrowsable(EditorBrowsableState.Never)]
+        public bool ShouldSerializeSecret() => false;
+
+        /// <summary>Tells Json.NET not to write <see cref="SecretBytes"/>.</summary>
+        [EditorBrowsable(EditorBrowsableState.Never)]
+        public bool ShouldSerializeSecretBytes() => false;
     }
 
     /// <summary>The client's TLS settings. TLS 1.2 or later is always required.</summary>

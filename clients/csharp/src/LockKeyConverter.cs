@@ -4,8 +4,7 @@ using System.Globalization;
 
 namespace Ticketing
 {
-    /// <summary>Converts text to a key. Without it, the configuration binder would silently skip <see
-    /// cref="ClientOptions.KeyPrefix"/>.</summary>
+    /// <summary>Converts text to a key, so that configuration and model binding can fill a program's keys.</summary>
     internal sealed class LockKeyConverter : TypeConverter
     {
         public override bool CanConvertFrom(ITypeDescriptorContext? context, Type sourceType) => sourceType == typeof(string);

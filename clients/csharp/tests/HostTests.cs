@@ -135,23 +135,21 @@ namespace Ticketing.Tests
         }
 
         [Fact]
-        public async Task ALossInsideAwaitUsingIsPrintedByDefault()
+        public void AWarningIsPrintedByDefault()
         {
             var (before, printed) = (Console.Error, new StringWriter());
             Console.SetError(printed);
+            Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
             try
             {
-                var options = new ClientOptions { ConnectFor = Patience };
-                await using var client = await TicketingClient.ConnectAsync(Shared.Url, options);
-                await using var other = await Shared.ConnectAsync();
-                await using var ticket = await client.AcquireAsync("printed");
-                await (await other.AdoptAsync($"{ticket.Token}:printed")).ReleaseAsync();
+                new TicketingClient("ticketing://192.0.2.1").Dispose(); // It doesn't connect.
             }
             finally
             {
                 Console.SetError(before);
+                ClearVariables();
             }
-            Assert.Matches("the ticket for \"printed\" with token \\d+ is lost", printed.ToString());
+            Assert.Contains("Ticketing: TICKETING_KEY_PREFIX is", printed.ToString());
         }
 
         // REQ-BOUND-QUEUED REQ-SCOPE-LEAVE

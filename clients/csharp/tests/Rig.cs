@@ -19,21 +19,26 @@ namespace Ticketing.Tests
         internal Rig() : this("192.0.2.1") => Connect();
 
         /// <summary>Creates a client that has begun to connect to the hosts, which are separated by commas.</summary>
-        internal Rig(string hosts, long connectForMs = 0, bool hasRandomId = false)
+        internal Rig(string hosts, long connectForMs = 0, bool hasRandomId = false) : this(new Settings
         {
-            var settings = new Settings
-            {
-                Endpoints = hosts.Split(',').Select(host => new Endpoint(host, 1)).ToArray(),
-                ClientId = 1,
-                HasRandomId = hasRandomId,
-                Seed = new byte[16],
-                Label = Label.Explicit("test é"),
-                Secret = Secret,
-                IsObserved = true,
-                ConnectForNs = connectForMs * Ms,
-            };
+            Endpoints = hosts.Split(',').Select(host => new Endpoint(host, 1)).ToArray(),
+            ClientId = 1,
+            HasRandomId = hasRandomId,
+            Seed = new byte[16],
+            Label = Label.Explicit("test é"),
+            Secret = Secret,
+            IsObserved = true,
+            ConnectForNs = connectForMs * Ms,
+        }, isLazy: false)
+        {
+        }
+
+        /// <summary>Creates a client with these settings. A lazy one connects on first use.</summary>
+        internal Rig(Settings settings, bool isLazy)
+        {
             Core = new ClientCore(settings);
-            Core.Open(Opened, NowNs);
+            if (!isLazy)
+                Core.Open(Opened, NowNs);
             Run();
         }
 
@@ -107,7 +112,7 @@ namespace Ticketing.Tests
             Hello = (to.IsScout ? ServerSide.DecodeRequest(Effects.OfType<SendHello>().Last().Frame) : Sent().Single()).Item2;
             var welcome = new Reply { Code = role, KeepaliveS = (ushort)keepaliveS, Fingerprint = new byte[32] };
             welcome.Tail = Encoding.ASCII.GetBytes(leader);
-            var proof = Proof.Of(Secret, greeting, (byte[])Hello["client_nonce"], welcome);
+            var proof = Proof.Of(Core.Settings.Secret, greeting, (byte[])Hello["client_nonce"], welcome);
             ReplyOn(to.Serial, "welcome", ("role", (int)role), ("keepalive_s", keepaliveS), ("fingerprint", new byte[32]),
                     ("proof", proof), ("leader", welcome.Tail));
         }

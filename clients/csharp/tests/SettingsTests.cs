@@ -1,4 +1,5 @@
 using System;
+using System.Collections.Concurrent;
 using System.ComponentModel;
 using System.IO;
 using System.Linq;
@@ -35,11 +36,43 @@ namespace Ticketing.Tests
 
         /// <summary>The configuration binder skips a property whose converter can't read text.</summary>
         [Fact]
-        public void AKeyPrefixCanBeBoundFromConfiguration()
+        public void AKeyCanBeBoundFromConfiguration()
         {
             var converter = TypeDescriptor.GetConverter(typeof(LockKey));
             Assert.True(converter.CanConvertFrom(typeof(string)));
             Assert.Equal(new LockKey(" staging/"), converter.ConvertFromInvariantString(" staging/"));
+        }
+
+        // REQ-URL-PREFIX
+        [Fact]
+        public async Task APrefixIsTextOrBytes()
+        {
+            await using var text = await TestServer.Shared.ConnectAsync(new ClientOptions { KeyPrefix = "é/" });
+            var options = new ClientOptions { KeyPrefixBytes = new byte[] { 0xC3, 0xA9, 0x2F } };
+            await using var bytes = await TestServer.Shared.ConnectAsync(options);
+            await using var ticket = await text.AcquireAsync("k");
+            Assert.Null(await bytes.TryAcquireAsync("k"));
+            options.KeyPrefix = "é/";
+            var both = await Assert.ThrowsAsync<TicketingException>(() => TestServer.Shared.ConnectAsync(options));
+            Assert.Equal("set either KeyPrefix or KeyPrefixBytes, not both", both.Message);
+        }
+
+        // REQ-URL-PREFIXVARIABLE
+        [Theory]
+        [InlineData("staging/", "", true)]
+        [InlineData("staging/", "production/", true)]
+        [InlineData("staging/ ", "staging/", true)]
+        [InlineData("staging/", "staging/", false)]
+        [InlineData("", "staging/", false)]
+        public void APrefixVariableThatDiffersIsWarnedOf(string variable, string prefix, bool warns)
+        {
+            Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", variable);
+            var lines = new ConcurrentQueue<string>();
+            var options = new ClientOptions { KeyPrefix = prefix, Log = (level, text) => lines.Enqueue($"{level} {text}") };
+            new TicketingClient("ticketing://192.0.2.1", options).Dispose(); // It doesn't connect.
+            var warning = $"Warning TICKETING_KEY_PREFIX is \"{variable}\", but this client's key prefix is \"{prefix}\"; " +
+                          "the client doesn't read that variable, so pass its value as KeyPrefix";
+            Assert.Equal(warns ? warning : "", string.Join("\n", lines));
         }
 
         [Fact]

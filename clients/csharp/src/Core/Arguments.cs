@@ -38,14 +38,14 @@ namespace Ticketing.Core
             }
         }
 
-        internal static LockKey Prefix(LockKey prefix)
+        internal static LockKey Prefix(string name, LockKey prefix)
         {
             if (prefix.IsBroken)
-                throw Failure.Invalid("KeyPrefix is not valid Unicode");
+                throw Failure.Invalid($"{name} is not valid Unicode");
             if (prefix.Length >= KeyBytesMax)
             {
                 throw Failure.Invalid(
-                    $"KeyPrefix has {prefix.Length} bytes: at most {KeyBytesMax - 1} leave room for a key");
+                    $"{name} has {prefix.Length} bytes: at most {KeyBytesMax - 1} leave room for a key");
             }
             return prefix;
         }
@@ -126,7 +126,7 @@ namespace Ticketing.Core
         /// <summary>Formats keys for use in a message.</summary>
         internal static string Quoted(IEnumerable<LockKey> keys) => string.Join(", ", keys.Select(Quoted));
 
-        private static string Quoted(LockKey key)
+        internal static string Quoted(LockKey key)
         {
             var text = new StringBuilder("\"");
             foreach (var value in key.Span)

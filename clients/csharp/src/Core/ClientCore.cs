@@ -70,6 +70,7 @@ namespace Ticketing.Core
         private List<Effect> effects = new List<Effect>();
         private ICall? opening;
         private long openingUntilNs;
+        private bool hasConnected;
         private bool isClosing;
         private string? closeReason;
         private Exception? closeCause;
@@ -259,6 +260,7 @@ namespace Ticketing.Core
         {
             var address = Link.Endpoint.ToString();
             roundFailure = null;
+            hasConnected = true;
             Log(TraceLevel.Verbose, $"connected to {address}");
             NotifyLink(EventKind.Connected, address);
             Settle(opening, null, null);
@@ -305,13 +307,13 @@ namespace Ticketing.Core
                 OpeningFailed(failure, nowNs);
                 return;
             }
-            Log(roundFailure == null ? TraceLevel.Warning : TraceLevel.Verbose, failure.Text);
+            Log(roundFailure == null ? TraceLevel.Warning : TraceLevel.Verbose, WithUrlHint(failure).Text);
             if (roundFailure == null)
                 Tickets.OnOffline();
             roundFailure = failure;
             if (isRefused)
             {
-                OnAuthFailure(failure, nowNs);
+                OnAuthFailure(WithUrlHint(failure), nowNs);
                 var mustRetry = Requests.PruneExpiredCleanups(nowNs);
                 Link.PauseReconnects(mustRetry ? nowNs + ClientAuthRetryMs * Time.NsPerMs : Deadlines.Never);
             }

@@ -16,7 +16,7 @@ namespace Ticketing.Core
         private void AbortOpening(Failure failure)
         {
             if (opening != null && roundFailure != null)
-                Warn($"gave up connecting: {roundFailure.Text}");
+                Warn($"gave up connecting: {WithUrlHint(roundFailure).Text}");
             Settle(opening, null, failure);
             opening = null;
         }
@@ -28,9 +28,19 @@ namespace Ticketing.Core
             roundFailure = failure;
             if (failure.Kind != ErrorKind.Auth && !Link.IsNextRoundLate(openingUntilNs))
                 return;
-            Settle(opening, null, failure);
+            Settle(opening, null, WithUrlHint(failure));
             opening = null;
             ShutDown($"the client could not be opened: {failure.Text}", LostReason.Closed, nowNs);
+        }
+
+        /// <summary>Adds the likely cause to a failure to connect, if the default address has never served the
+        /// client.</summary>
+        private Failure WithUrlHint(Failure failure)
+        {
+            if (!Settings.HasDefaultUrl || hasConnected)
+                return failure;
+            var text = $"{failure.Text}; TICKETING_URL is unset, so the client tried the default address";
+            return new Failure(failure.Kind, text, failure.Cause);
         }
     }
 }

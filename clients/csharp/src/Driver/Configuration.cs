@@ -17,12 +17,16 @@ namespace Ticketing.Driver
 
         internal static ClientDriver Driver(string? url, ClientOptions options)
         {
-            var target = Target.Parse(NullIfBlank(url) ?? Variable("TICKETING_URL") ?? $"ticketing://127.0.0.1:{DefaultPort}");
+            url = NullIfBlank(url) ?? Variable("TICKETING_URL");
+            var target = Target.Parse(url ?? $"ticketing://127.0.0.1:{DefaultPort}");
             if (options.Tls != null && !target.IsTls)
                 throw Failure.Invalid("Tls is set, but the URL does not begin with ticketings://");
             var transport = new Transport(target.IsTls ? new Tls(options.Tls ?? new TlsOptions()) : null, SecretReader(options));
             var settings = Settings(target, options, transport.Secret);
-            return new ClientDriver(settings, transport, new Logger(options.Log), options.OnEvent);
+            settings.HasDefaultUrl = url == null;
+            var log = new Logger(options.Log);
+            WarnOfPrefixVariable(settings.KeyPrefix, log);
+            return new ClientDriver(settings, transport, log, options.OnEvent);
         }
 
         private static Settings Settings(Target target, ClientOptions options, byte[] secret) => new Settings
@@ -35,13 +39,32 @@ namespace Ticketing.Driver
             Secret = secret,
             SecretSource = SecretSource(options),
             Fingerprint = Sized("Fingerprint", options.Fingerprint, FingerprintBytes),
-            KeyPrefix = Arguments.Prefix(options.KeyPrefix),
+            KeyPrefix = Prefix(options),
             Defaults = Arguments.Terms(Arguments.Unshared("Defaults", options.Defaults)),
             ConnectForNs = Arguments.TimeoutMs("ConnectFor", options.ConnectFor) * Time.NsPerMs,
             ReplyTimeoutNs = Arguments.TimeoutMs("ReplyTimeout", options.ReplyTimeout, canBeZero: false) * Time.NsPerMs,
             ReleaseOnClose = options.ReleaseOnClose,
             IsObserved = options.OnEvent != null,
         };
+
+        private static LockKey Prefix(ClientOptions options)
+        {
+            if (options.KeyPrefixBytes != null && options.KeyPrefix != null)
+                throw Failure.Invalid("set either KeyPrefix or KeyPrefixBytes, not both");
+            return options.KeyPrefixBytes != null ? Arguments.Prefix("KeyPrefixBytes", options.KeyPrefixBytes)
+                                                  : Arguments.Prefix("KeyPrefix", options.KeyPrefix);
+        }
+
+        /// <summary>Spring Boot reads this variable, so a deployment may expect every client to do so.</summary>
+        private static void WarnOfPrefixVariable(LockKey prefix, Logger log)
+        {
+            LockKey variable = Environment.GetEnvironmentVariable("TICKETING_KEY_PREFIX"); // A prefix is never trimmed.
+            if (variable.Length == 0 || variable == prefix)
+                return;
+            log.Write(TraceLevel.Warning,
+                      $"TICKETING_KEY_PREFIX is {Arguments.Quoted(variable)}, but this client's key prefix is " +
+                      $"{Arguments.Quoted(prefix)}; the client doesn't read that variable, so pass its value as KeyPrefix");
+        }
 
         private static Func<byte[]> SecretReader(ClientOptions options)
         {
