@@ -32,6 +32,16 @@ namespace Ticketing.Tests
         }
 
         [Fact]
+        public async Task TokensAreAsLargeAsRealOnesAndLeasesAreTheCalls()
+        {
+            await using var client = new FakeServer().Client;
+            await using var first = await client.AcquireAsync("a");
+            await using var second = await client.AcquireAsync("b", new AcquireOptions { Lease = TimeSpan.FromHours(1) });
+            Assert.Equal((1_800_000_000_000_000_001UL, TimeSpan.FromSeconds(30)), (first.Token, first.Lease));
+            Assert.Equal((1_800_000_000_000_000_002UL, TimeSpan.FromHours(1)), (second.Token, second.Lease));
+        }
+
+        [Fact]
         public async Task AStallDoesNotDisconnectTheFake()
         {
             await using var client = new FakeServer().Client;
@@ -100,10 +110,10 @@ namespace Ticketing.Tests
             await using var client = new FakeServer().Client;
             var keys = await client.WithTicketSetAsync(new[] { "a", "b" }, (ticket, token) => Task.FromResult(ticket.Keys));
             Assert.Equal(new LockKey[] { "a", "b" }, keys);
-            Assert.Equal(1UL, await client.WithTicketAsync("a", async (ticket, token) =>
+            Assert.Equal("a", await client.WithTicketAsync("a", async (ticket, token) =>
             {
                 await client.PingAsync(token);
-                return ticket.Token - 1;
+                return ticket.Key.ToString();
             }));
             await client.WithTicketSetAsync(new[] { "a", "b" }, (ticket, token) => client.PingAsync(token));
         }

@@ -25,7 +25,8 @@ namespace Ticketing.Testing
         /// waiter.</summary>
         private readonly Alarm nextEnd = new Alarm();
 
-        private ulong lastToken;
+        /// <summary>Tokens are as large as real ones, so that a test fails if it stores one in a narrow type.</summary>
+        private ulong lastToken = 1_800_000_000_000_000_000;
 
         /// <summary>Creates a fake server with no tickets.</summary>
         public FakeServer()
