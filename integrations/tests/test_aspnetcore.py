@@ -89,7 +89,7 @@ def wait_for_key(client: ticketing.sync.Client, holders: int, waiters: int = 0) 
 
 def test_the_fake_needs_no_server(start, tmp_path: Path) -> None:
     app = start(f"ticketing+unix://{tmp_path}/nothing", "--fake=true")
-    app.wait_for("building a report with token 1\n")
+    app.wait_for("building a report with token 1800000000000000001\n")
     with request(app) as report, request(app, "GET", "/health") as health:
         assert (report.getresponse().status, health.getresponse().status) == (200, 200)
 
@@ -123,17 +123,23 @@ def test_a_long_request_keeps_its_key_through_a_shutdown(start, tmp_path: Path) 
         assert client.inspect("reports/7").holder_count == 0
 
 
-def test_only_the_leader_keeps_its_key_after_the_shutdown_timeout(start, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("is_deaf", "holders"), [(True, 1), (False, 0)])
+def test_only_running_work_keeps_its_key_after_the_shutdown_timeout(
+    start, tmp_path: Path, is_deaf: bool, holders: int
+) -> None:
     (tmp_path / "gate").touch()
-    (tmp_path / "deaf").touch()
+    if is_deaf:
+        (tmp_path / "deaf").touch()
     with ServerProcess() as server, ticketing.sync.connect(server.url) as client:
         app = start(server.url, "--shutdownTimeoutSeconds=1")
         app.wait_for("building a report")
-        with request(app):
-            wait_for_key(client, holders=1)
+        with request(app), request(app):
+            wait_for_key(client, holders=1, waiters=1)
             app.process.terminate()
             app.process.wait(PATIENCE_S)
-        assert [client.inspect(key).holder_count for key in ("reports", "reports/7")] == [1, 0]
+        assert client.inspect("reports").holder_count == holders
+        found = client.inspect("reports/7")
+        assert (found.holder_count, found.waiter_count) == (holders, 0)
 
 
 def test_two_instances(builds: Builds, variables: Mapping[str, str], tmp_path: Path) -> None:

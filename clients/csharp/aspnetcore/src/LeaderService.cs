@@ -39,7 +39,7 @@ public abstract class LeaderService(ITicketingClient client, LockKey key, ILogge
     /// ends.</summary>
     public override void Dispose()
     {
-        // The host disposes of the client next, which would release the ticket under the running work.
+        // The host disposes of the client next. With ReleaseOnClose, that would release the ticket under the running work.
         if (stopping.IsCancellationRequested && held is { } ticket && ticket.Remaining > TimeSpan.Zero)
             LeaveToExpire(ticket);
         base.Dispose();

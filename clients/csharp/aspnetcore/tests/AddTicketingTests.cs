@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.ComponentModel;
 using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
 using System.Diagnostics.Metrics;
@@ -32,25 +31,10 @@ public class AddTicketingTests
             services => services.AddTicketing(options => options.Client.Name = "code"));
         var options = app.Get<IOptions<TicketingOptions>>().Value;
         Assert.Equal(" ticketing://one ", options.Url);
-        Assert.Equal((null, "é/", "code"), (options.Client.Secret, options.Client.KeyPrefix.ToString(), options.Client.Name));
+        Assert.Equal((null, "é/", "code"), (options.Client.Secret, options.Client.KeyPrefix, options.Client.Name));
         Assert.Equal(TimeSpan.FromSeconds(5), options.Client.Defaults!.Lease);
         Assert.Equal(Convert.FromHexString(fingerprint), options.Client.Fingerprint!);
         Assert.Equal(1, app.Get<IOptions<HealthCheckServiceOptions>>().Value.Registrations.Count);
-    }
-
-    [Fact]
-    public async Task ThePrefixNeedsNoTypeConverter()
-    {
-        var hiding = TypeDescriptor.AddAttributes(typeof(LockKey), new TypeConverterAttribute(typeof(TypeConverter)));
-        try
-        {
-            await using var app = new App(["keyprefix=billing/"]);
-            Assert.Equal("billing/", app.Get<IOptions<TicketingOptions>>().Value.Client.KeyPrefix.ToString());
-        }
-        finally
-        {
-            TypeDescriptor.RemoveProvider(hiding, typeof(LockKey));
-        }
     }
 
     [Fact]
@@ -66,10 +50,6 @@ public class AddTicketingTests
         Assert.Empty(Bound(typeof(ClientOptions)).Except(kept.Select(one => one.Type)));
     }
 
-    [Fact]
-    public void TheReflectionBinderCanConvertAPrefix() =>
-        Assert.Equal(new LockKey("billing/"), TypeDescriptor.GetConverter(typeof(LockKey)).ConvertFrom("billing/"));
-
     [Theory]
     [InlineData("Url=redis://:hunter2@host", "URL")]
     [InlineData("Secrte=hunter2", "Secrte")]
@@ -80,6 +60,14 @@ public class AddTicketingTests
     [InlineData("ReleaseOnClose=maybe", "ReleaseOnClose")]
     [InlineData("ConnectFor=00:00:05", "first use")]
     [InlineData("Tls:ServerName=one", "ticketings://")]
+    [InlineData("Tls=true", "Tls")]
+    [InlineData("Defaults=00:00:05", "Defaults")]
+    [InlineData("KeyPrefix:0=billing/", "KeyPrefix")]
+    [InlineData("Url:0=ticketing://one", "Url")]
+    [InlineData("Defaults:Lease:Seconds=5", "Lease")]
+    [InlineData("Tls:Authorities=ca.pem", "Authorities")]
+    [InlineData("Tls:ClientCertificate=client.pem", "ClientCertificate")]
+    [InlineData("SecretBytes=hunter2!", "SecretBytes")]
     public async Task WrongSettingsStopTheStart(string setting, string hint)
     {
         await using var app = new App([setting]);
@@ -110,6 +98,44 @@ public class AddTicketingTests
         var health = (await app.Get<HealthCheckService>().CheckHealthAsync()).Entries["ticketing"];
         Assert.Equal(HealthStatus.Unhealthy, health.Status);
         Assert.Contains("paused", health.Description);
+    }
+
+    // REQ-URL-PREFIXVARIABLE
+    [Fact]
+    public async Task ThePrefixVariableIsWarnedOfOnce()
+    {
+        var lines = new ConcurrentQueue<string>();
+        await using var app = new App([$"Url={App.Nowhere}"], services =>
+            services.AddTicketing(options => options.Client.Log = (level, text) => lines.Enqueue(text)));
+        Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
+        try
+        {
+            await app.Host.StartAsync();
+            await app.Client.DisposeAsync();
+        }
+        finally
+        {
+            TestServer.ClearVariables();
+        }
+        Assert.Contains("TICKETING_KEY_PREFIX", lines.Single());
+    }
+
+    // REQ-SHUT-EXITLAST
+    [Theory]
+    [InlineData("", 1)]
+    [InlineData("true", 0)]
+    public async Task AShutdownKeepsTheKeysOfRunningWork(string releaseOnClose, int holders)
+    {
+        using var server = new TestServer();
+        var app = new App([$"Url={server.Url}", "Defaults:Lease=01:00:00", $"ReleaseOnClose={releaseOnClose}"]);
+        await app.Host.StartAsync();
+        var running = await app.Client.AcquireAsync("running");
+        var finished = await app.Client.AcquireAsync("finished");
+        await app.Host.StopAsync();
+        _ = finished.ReleaseAsync();
+        await app.DisposeAsync();
+        Assert.Equal((holders, 0), await server.CountsAsync());
+        Assert.True(running.Lost.IsCancellationRequested);
     }
 
     // REQ-HOST-DEATH

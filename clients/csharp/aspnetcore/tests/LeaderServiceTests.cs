@@ -104,7 +104,8 @@ public sealed class LeaderServiceTests : IDisposable
         var finished = new TaskCompletionSource();
         work = _ => finished.Task;
         await using var other = await TestServer.Shared.ConnectAsync();
-        var app = await StartAsync(null, $"Url={TestServer.Shared.Url}", "Defaults:Lease=01:00:00", "KeyPrefix=slow/");
+        var app = await StartAsync(null, $"Url={TestServer.Shared.Url}", "Defaults:Lease=01:00:00", "KeyPrefix=slow/",
+                                   "ReleaseOnClose=true");
         await NextTermAsync();
         await app.Host.StopAsync(new CancellationToken(canceled: true)); // As after the host's ShutdownTimeout.
         await app.DisposeAsync();
