@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from builds import Builds
-from node_apps import allow_overlaps, follow, install_client, read_scaled
+from node_apps import SCHEDULE, allow_overlaps, follow, install_client, read_scaled
 from pair import PATIENCE_S, Instance, toolchain
 from ticketing_server.testing import ServerProcess
 
@@ -37,14 +37,17 @@ const app = await NestFactory.createApplicationContext(AppModule);
 mock.timers.tick(86_400_000);
 await app.get(ReportsService).report();
 """
-LONG_JOB = """\
-import { once } from "node:events";
+LONG_JOB = f"""\
+import {{ once }} from "node:events";
+import {{ setTimeout as sleep }} from "node:timers/promises";
 
-export async function buildReport(ticket) {
+export async function buildReport(ticket) {{
   console.log("job started");
   await once(ticket.signal, "abort");
   console.log("job aborted");
-}
+  await sleep({SCHEDULE.period_s * 1000 + 1000}); // Past the next tick.
+  console.log("job ended");
+}}
 """
 
 
@@ -70,7 +73,7 @@ def test_the_pages_test_needs_no_server(page: str, project: Path) -> None:
     (command,) = re.findall(r"`(node --test .*?)`", read_scaled(page))
     with running(command, project) as tests:
         assert tests.process.wait(PATIENCE_S) == 0, tests.output.read_text()
-    assert "building the report with token 1\n" in tests.output.read_text()
+    assert "building the report with token 1800000000000000001\n" in tests.output.read_text()
 
 
 @pytest.mark.parametrize("page", ["nestjs"])
@@ -93,10 +96,11 @@ def test_a_tick_is_computed_in_the_jobs_time_zone(project: Path, zone: str) -> N
 
 
 @pytest.mark.parametrize("page", ["nestjs", "node-cron"])
-def test_a_long_job_runs_alone_until_its_lease_ends(project: Path) -> None:
+def test_a_long_job_is_told_to_stop_and_runs_alone_until_it_does(project: Path) -> None:
     (project / "reports.mjs").write_text(LONG_JOB)
     with ServerProcess() as server, running("node main.mjs", project, server.url) as app:
-        assert re.findall(r"job (\w+ed)", app.wait_for("LostError"))[:2] == ["started", "aborted"]
+        steps = re.findall(r"job (\w+ed)", app.wait_for("job ended(?s:.*)TimeoutError"))
+    assert steps[:3] == ["started", "aborted", "ended"]
 
 
 @pytest.mark.parametrize("page", ["node-cron"])

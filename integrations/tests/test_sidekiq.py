@@ -25,6 +25,9 @@ APPLICATION = ROOT / "integrations/sidekiq"
 PAGE = (ROOT / "docs/frameworks/sidekiq.md").read_text()
 GEMS, INITIALIZER, JOB, MODEL, DEBIT_JOB, TEST_HELPER = code_blocks(PAGE, "ruby")
 SIDEKIQ = ["bundle", "exec", "sidekiq", "--concurrency", "3"]
+((INLINE_SINCE, INLINE_BEFORE, INLINE),) = re.findall(
+    r"Before Sidekiq ([\d.]+), write `(.*?)` in place of `(.*?)`", PAGE
+)
 DEFAULT_LEASE_S = 30
 Process = subprocess.Popen[bytes]
 eventually = partial(polling.eventually, wait_s=PATIENCE_S, every_s=0.2)
@@ -52,6 +55,19 @@ def call(code: str, variables: Mapping[str, str]) -> subprocess.CompletedProcess
     return subprocess.run(
         command, env=given, capture_output=True, text=True, timeout=PATIENCE_S, check=False
     )
+
+
+def inline_mode() -> str:
+    """Return the page's line that makes the installed Sidekiq run jobs inline."""
+    ask = ["ruby", "-r", "sidekiq/version", "-e", "print Sidekiq::VERSION"]
+    installed = subprocess.check_output(ask, text=True, timeout=PATIENCE_S)
+    is_older = tuple(map(int, installed.split("."))) < tuple(map(int, INLINE_SINCE.split(".")))
+    return INLINE_BEFORE if is_older else INLINE
+
+
+def helper_of_tests() -> str:
+    assert INLINE in TEST_HELPER
+    return TEST_HELPER.replace(INLINE, inline_mode())
 
 
 @pytest.fixture
@@ -186,10 +202,9 @@ def test_a_direct_call_is_locked(code: str, variables: dict[str, str], tmp_path:
 
 
 def test_options_arrive_as_they_were_written(variables: dict[str, str]) -> None:
+    # Inline mode passes each job through JSON, as Redis does.
     code = """
         require "active_support/core_ext/numeric/time"
-        require "sidekiq/testing"
-        Sidekiq::Testing.inline! # It passes each job through JSON, as Redis does.
         Sidekiq::Testing.server_middleware { |chain| chain.add TicketingMiddleware }
         Report.define_singleton_method(:build) { |token:| }
         Lock.client.define_singleton_method(:acquire) do |key, **options, &job|
@@ -207,7 +222,7 @@ def test_options_arrive_as_they_were_written(variables: dict[str, str]) -> None:
         end
     """
     with ServerProcess() as server:
-        finished = call(code, {**variables, "TICKETING_URL": server.url})
+        finished = call(inline_mode() + code, {**variables, "TICKETING_URL": server.url})
     assert finished.returncode == 0, finished.stderr
     written = ["300.0 :forever", "90.5 0.5", "60.0 :forever"]
     arrived = re.findall(r"^got reports (.*)", finished.stderr, re.MULTILINE)
@@ -288,8 +303,9 @@ def test_the_applications_tests_need_no_server(variables: dict[str, str]) -> Non
         ReportJob.drain
         abort "the ticket was kept" if Lock.ticket
     """
-    finished = call(TEST_HELPER + code, without_servers(variables))
+    finished = call(helper_of_tests() + code, without_servers(variables))
     assert finished.returncode == 0, finished.stderr
+    assert "sidekiq/testing" not in finished.stderr, "Sidekiq warns of a deprecation"
     assert re.findall(r"holding (.*)", finished.stderr) == ["reports 1"] * 3
 
 
@@ -321,7 +337,7 @@ def test_a_repeated_job_debits_once_with_the_fake(
     variables: dict[str, str], bank: databases.Session
 ) -> None:
     code = "[1, 1, 2].each { |order| DebitJob.perform_async(7, order, 10) }"
-    finished = call(TEST_HELPER + code, without_servers(variables))
+    finished = call(helper_of_tests() + code, without_servers(variables))
     assert finished.returncode == 0, finished.stderr
     assert bank.run("SELECT balance FROM accounts").rows == [(80,)]
 
