@@ -232,7 +232,7 @@ class HostTest {
     void aLazyClientStartsBeforeItsServer() throws Exception {
         try (Relay relay = new Relay(null);
                 TicketingClient client = relay.client().buildLazy()) {
-            assertEquals(Optional.empty(), client.tryAcquire("lazy", Duration.ofMillis(1)));
+            ClientTest.fails(Kind.TIMEOUT, () -> client.tryAcquire("lazy", Duration.ofMillis(1)));
             CompletableFuture<Ticket> acquired = client.acquireAsync("lazy");
             relay.leadTo(TestServer.shared().port());
             await(acquired).release();
