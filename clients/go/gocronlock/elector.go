@@ -73,9 +73,11 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 	e.mu.Lock()
 	due, leads := time.Now(), e.leads()
 	e.mu.Unlock()
-	if !leads { // gocron doesn't say which job is asking.
-		due = e.ticks.dueAt(func(gocron.Job) bool { return true })
+	limit := timeLimit(e.holdAtLeast)
+	if !leads {
+		due = e.ticks.ofAnyJob(limit)
 	}
+	defer e.ticks.answered(limit)
 	return e.options.explain(ctx, e.name, promptly(ctx, e.holdAtLeast, due, e.lead))
 }
 

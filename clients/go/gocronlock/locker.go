@@ -45,8 +45,7 @@ func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	}
 	l.warnIfUnnamed(ctx, name)
 	held := &lock{locker: l, name: name}
-	due := l.ticks.dueAt(func(job gocron.Job) bool { return job.Name() == name })
-	err := promptly(ctx, l.holdAtLeast, due, func(ctx context.Context) (err error) {
+	err := promptly(ctx, l.holdAtLeast, l.ticks.ofJob(name), func(ctx context.Context) (err error) {
 		if held.ticket, err = tryAcquire(ctx, l.client, name); err != nil {
 			return err
 		}
