@@ -13,15 +13,21 @@ import (
 )
 
 func main() {
+	if err := run(); err != nil {
+		log.Fatal(err) // Inside run, this would skip Close and could leave the key locked.
+	}
+}
+
+func run() error {
 	client, err := ticketing.Dial(context.Background(), "")
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
 	defer client.Close()
 	locker := gocronlock.NewLocker(client, 0, gocronlock.Options{})
 	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
 	defer scheduler.Shutdown()
 
@@ -33,10 +39,8 @@ func main() {
 		})
 	})
 	if _, err := scheduler.NewJob(gocron.DurationJob(time.Second), task, gocron.WithName("orders/42")); err != nil {
-		log.Fatal(err)
+		return err
 	}
 	scheduler.Start()
-	if err := <-done; err != nil {
-		log.Print(err)
-	}
+	return <-done
 }
