@@ -21,7 +21,7 @@ func ExampleFakeClient() {
 	client, _ := ticketing.FakeClient()
 	fmt.Println(charge(context.Background(), client, "42"))
 	// Output:
-	// charging under token 1
+	// charging under token 1800000000000000001
 	// <nil>
 }
 

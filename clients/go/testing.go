@@ -7,12 +7,18 @@ import (
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
-const fakeLeaseMs = 86_400_000
+const (
+	// fakeLeaseMs is how long every lease lasts at least, because a fake has no timer to renew one.
+	fakeLeaseMs = 86_400_000
+	// firstFakeToken is as large as a real token, so that a type that is too narrow fails in tests.
+	firstFakeToken = 1_800_000_000_000_000_001
+)
 
 // FakeClient returns an in-memory client for testing without a server. Its locks are not shared
 // with other clients, and it never waits for a key. An acquire that would have to wait fails
-// immediately, with ErrHeld if the wait timeout is 0 and ErrTimeout otherwise. Tokens start at 1,
-// every lease lasts at least a day, and every holder is named "fake".
+// immediately, with ErrHeld if the wait timeout is 0 and ErrTimeout otherwise. Tokens start at
+// 1800000000000000001, as large as real ones, and every holder is named "fake". A ticket reports the
+// lease that its call asked for, but lasts at least a day.
 //
 // The returned lose function simulates an operator releasing a key: every ticket that holds the key
 // is lost.
@@ -35,9 +41,9 @@ func FakeClient() (client *Client, lose func(key string)) {
 func FakeTicket(token uint64, keys ...string) (ticket *Ticket, lose func()) {
 	keys = slices.Sorted(slices.Values(keys))
 	d, _ := newFakeDriver()
-	t := &heldTicket{token: token, keys: keys, shownKeys: keys, leaseMs: fakeLeaseMs, state: held, extendNs: never}
+	t := &heldTicket{token: token, keys: keys, shownKeys: keys, leaseMs: wire.ClientLeaseMsDefault, state: held, extendNs: never}
 	d.do(func(c *core, nowNs int64) {
-		c.tickets.updateExpiry(t, nowNs, t.leaseMs)
+		c.tickets.updateExpiry(t, nowNs, fakeLeaseMs)
 		c.tickets.held[token] = t
 	})
 	return &Ticket{driver: d, held: t}, func() {
@@ -48,11 +54,11 @@ func FakeTicket(token uint64, keys ...string) (ticket *Ticket, lose func()) {
 // fakeServer is an in-memory server that answers the client core's requests immediately.
 type fakeServer struct {
 	holders   map[string][]wire.Holder // For each key, in token order.
-	lastToken uint64
+	nextToken uint64
 }
 
 func newFakeDriver() (*driver, *fakeServer) {
-	server := &fakeServer{holders: make(map[string][]wire.Holder)}
+	server := &fakeServer{holders: make(map[string][]wire.Holder), nextToken: firstFakeToken}
 	d := &driver{
 		core: newCore(&coreSettings{}), log: &logQueue{logger: slog.New(slog.DiscardHandler)}, armedNs: never,
 		stalls: stallWatch{expectedNs: never}, fakeServer: server.answerAll, closed: make(chan struct{}),
@@ -65,19 +71,19 @@ func (s *fakeServer) answerAll(c *core, nowNs int64) {
 	c.link.outgoing = nil
 	for _, r := range c.requests.inOrder() {
 		c.requests.remove(r)
-		r.leaseMs = max(r.leaseMs, fakeLeaseMs) // There is no timer to renew a shorter lease.
+		lastsMs := max(r.leaseMs, fakeLeaseMs)
 		switch {
 		case acquires.has(r.op):
-			s.acquire(c, r, nowNs)
+			s.acquire(c, r, lastsMs, nowNs)
 		case r.op == wire.OpRelease:
 			s.free(r.ticket.token)
 			c.tickets.onReleaseReply(r, true, nowNs)
 		case r.purpose == forAdopting && slices.ContainsFunc(s.holders[r.keys[0]], hasToken(r.token)):
-			c.tickets.adopted(r, r.leaseMs, nowNs)
+			c.tickets.adopted(r, lastsMs, nowNs)
 		case r.purpose == forAdopting:
 			c.requests.fail(r, newError(KindNotHeld, "no ticket has this reference"))
 		case r.op == wire.OpExtend:
-			c.tickets.onExtended(r, r.leaseMs, nowNs)
+			c.tickets.onExtended(r, lastsMs, nowNs)
 		case r.op == wire.OpInspect:
 			c.requests.settle(r, outcome{inspection: s.inspect(r.keys[0])})
 		default:
@@ -86,7 +92,7 @@ func (s *fakeServer) answerAll(c *core, nowNs int64) {
 	}
 }
 
-func (s *fakeServer) acquire(c *core, r *request, nowNs int64) {
+func (s *fakeServer) acquire(c *core, r *request, lastsMs uint32, nowNs int64) {
 	if slices.ContainsFunc(r.keys, func(key string) bool { return !s.hasRoom(key, r.limit) }) {
 		err := serverTimeout(quoted(r.keys) + " is held")
 		if r.waitMs == wire.WaitMsTry {
@@ -95,13 +101,14 @@ func (s *fakeServer) acquire(c *core, r *request, nowNs int64) {
 		c.requests.fail(r, err)
 		return
 	}
-	s.lastToken++
+	r.token = s.nextToken
+	s.nextToken++
 	for _, key := range r.keys {
 		s.holders[key] = append(s.holders[key], wire.Holder{
-			Token: s.lastToken, Limit: r.limit, RemainingMs: r.leaseMs, Label: "fake;go/" + Version,
+			Token: r.token, Limit: r.limit, RemainingMs: lastsMs, Label: "fake;go/" + Version,
 		})
 	}
-	c.tickets.granted(r, s.lastToken, 0, nowNs)
+	c.tickets.adopted(r, lastsMs, nowNs) // Unlike a grant, this can last longer than the lease.
 }
 
 // hasRoom reports whether one more holder would exceed neither its own limit nor any holder's.

@@ -2,6 +2,7 @@ package ticketing
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 )
@@ -21,8 +22,26 @@ func TestFakeClientHoldsAKeyUntilItIsReleased(t *testing.T) {
 	must(t, ticket.Release(ctx))
 	ticket, err = client.Acquire(ctx, "b", Lease(time.Millisecond))
 	must(t, err)
-	if ticket.Token() != 2 || ticket.Remaining() < time.Hour {
-		t.Fatalf("got token %d and %v remaining, want 2 and at least 1h", ticket.Token(), ticket.Remaining())
+	if ticket.Token() != 1_800_000_000_000_000_002 || ticket.Remaining() < time.Hour {
+		t.Fatalf("got token %d and %v remaining, want the second token and at least 1h", ticket.Token(), ticket.Remaining())
+	}
+}
+
+func TestFakesReportTheLeaseOfTheCall(t *testing.T) {
+	ctx := testContext(t)
+	client, _ := FakeClient()
+	byDefault, err := client.Acquire(ctx, "a")
+	must(t, err)
+	given, err := client.Acquire(ctx, "b", Lease(4*time.Second))
+	must(t, err)
+	reference, err := given.HandOver()
+	must(t, err)
+	adopted, err := client.Adopt(ctx, reference, Lease(time.Millisecond))
+	must(t, err)
+	alone, _ := FakeTicket(7, "c")
+	got := []time.Duration{byDefault.Lease(), given.Lease(), adopted.Lease(), alone.Lease()}
+	if want := []time.Duration{30 * time.Second, 4 * time.Second, time.Millisecond, 30 * time.Second}; !slices.Equal(got, want) {
+		t.Errorf("got leases %v, want %v", got, want)
 	}
 }
 

@@ -75,7 +75,7 @@ def test_the_pages_test_needs_no_server(builds: Builds, kind: str, tmp_path: Pat
     project = build(builds, tmp_path / "app", kind, job).parent
     (project / "main_test.go").write_text(test)
     shell("go", "go test", project, TICKETING_URL=f"ticketing+unix://{tmp_path}/nothing")
-    assert "sending invoices with token 1\n" in capfd.readouterr().out
+    assert "sending invoices with token 1800000000000000001\n" in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(("kind", "name"), [("locker", "invoices"), ("elector", "leader")])

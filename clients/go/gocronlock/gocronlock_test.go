@@ -31,6 +31,8 @@ var unit = func() time.Duration {
 	return time.Duration(scale * float64(time.Second))
 }()
 
+const firstFakeToken = 1_800_000_000_000_000_001
+
 var quiet = slog.New(slog.DiscardHandler)
 
 func expect(t *testing.T, err, sentinel error) {
@@ -138,8 +140,8 @@ func TestAJobGetsItsTokenAndLearnsOfALoss(t *testing.T) {
 		scheduler := schedule(t, with, job)
 		expect(t, receive(t, results), ticketing.ErrLost)
 		expect(t, cause, ticketing.ErrLost)
-		if token != 1 {
-			t.Errorf("%s: got token %d, want 1", kind, token)
+		if token != firstFakeToken {
+			t.Errorf("%s: got token %d, want the first one", kind, token)
 		}
 		expect(t, scheduler.Shutdown(), nil)
 	}
@@ -294,8 +296,8 @@ func TestALeaderIsElectedAgainAndLeavesAfterItsJob(t *testing.T) {
 		expect(t, leader.Close(briefly), context.DeadlineExceeded)
 		eventually(t, "the job is told to stop", func() bool { return inner.Err() != nil })
 		expect(t, other.IsLeader(ctx), ticketing.ErrHeld)
-		if ticket.Token() != 2 {
-			t.Errorf("Token() = %d, want 2", ticket.Token())
+		if ticket.Token() != firstFakeToken+1 {
+			t.Errorf("Token() = %d, want the second one", ticket.Token())
 		}
 		return nil
 	})
