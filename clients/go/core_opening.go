@@ -28,7 +28,7 @@ func (c *core) abandonOpening() {
 	}
 	failure := c.roundFailure
 	if failure == nil && len(c.link.rounds.failures) > 0 {
-		failure = c.link.rounds.result()
+		failure = c.link.roundError()
 	}
 	if failure != nil {
 		c.warn("connecting was cancelled: %s", failure.text)

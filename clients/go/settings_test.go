@@ -153,3 +153,62 @@ func TestReachingAFollowerAddsThirtyRoundsThatSkipASilentLeader(t *testing.T) {
 		t.Fatalf("got %d attempts, want 32", len(r.connects))
 	}
 }
+
+// REQ-URL-UNSET
+func TestAFailureAtTheDefaultAddressSaysThatTheURLIsUnset(t *testing.T) {
+	const hint = "; TICKETING_URL is unset, so the client tried the default address"
+	unset := func(s *coreSettings) { s.isURLUnset = true }
+	for _, fail := range []func(*rig){(*rig).loseConnection, (*rig).refuse} {
+		r := newRig(t, unset)
+		fail(r)
+		if err := r.outcome(r.opened).err; !strings.HasSuffix(err.Error(), hint) {
+			t.Errorf("got error %q, want it to end with %q", err, hint)
+		}
+	}
+
+	lazy := newRig(t, unset)
+	lazy.core.opening = nil
+	_, c := lazy.inspect("k")
+	lazy.pass(10 * time.Second)
+	lazy.failedSaying(c, ErrConnection, hint)
+
+	served := readyRig(t, unset)
+	served.loseConnection()
+	_, c = served.inspect("k")
+	served.pass(10 * time.Second)
+	if err := served.outcome(c).err; strings.Contains(err.Error(), hint) {
+		t.Errorf("got error %q from a client that was connected", err)
+	}
+}
+
+func TestTheURLIsUnsetOnlyWithoutTheArgumentAndTheVariable(t *testing.T) {
+	for _, urls := range [][2]string{{"", " "}, {"ticketing://unused", ""}, {"", "ticketing://unused"}} {
+		t.Setenv("TICKETING_URL", urls[1])
+		c, err := NewClient(urls[0]) // It never connects.
+		must(t, err)
+		if got, want := c.driver.core.settings.isURLUnset, urls[1] == " "; got != want {
+			t.Errorf("argument and variable %q: got unset = %t, want %t", urls, got, want)
+		}
+		c.Close()
+	}
+}
+
+// REQ-URL-PREFIXVARIABLE
+func TestAKeyPrefixVariableThatDiffersIsLogged(t *testing.T) {
+	for _, c := range []struct{ variable, prefix, want string }{
+		{"", "a/", ""},
+		{"staging/", "staging/", ""},
+		{"staging/", "", `TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"\"`},
+		{"a/ ", "a/", "so pass its value as KeyPrefix"},
+	} {
+		t.Setenv("TICKETING_KEY_PREFIX", c.variable)
+		lines := &safeBuffer{}
+		client, err := NewClient("ticketing://unused", KeyPrefix(c.prefix), Logger(lines.logger()))
+		must(t, err)
+		client.driver.log.drain(patience)
+		client.Close()
+		if !lines.has(c.want) || lines.has("level=WARN") != (c.want != "") {
+			t.Errorf("%+v: got log %q", c, lines.text.String())
+		}
+	}
+}
