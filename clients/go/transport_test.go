@@ -181,7 +181,7 @@ func socketPath(t *testing.T) string {
 
 func TestDialConnectsToAUnixSocket(t *testing.T) {
 	path := socketPath(t)
-	s := startServer(t, nil, "--listen", "unix:"+path)
+	s := startServer(t, nil, "--listen", "unix:"+path, "--http-listen", "127.0.0.1:0")
 	c, err := Dial(testContext(t), "ticketing+unix://"+path, ConnectFor(patience))
 	must(t, err)
 	defer c.Close()
