@@ -4,9 +4,9 @@ Run it with the code of the release, not with the current code:
 
     PYTHONPATH=RELEASE/server/src:RELEASE/clients/python/src python -m tools.release.fixtures COMMIT
 
-Each released commit has a folder. If the release's `ticketingd` has a data directory, run the
-command again with that program's path after COMMIT, which writes the folder `COMMIT-ticketingd`.
-Never regenerate a folder to make a test pass.
+That writes the folder `COMMIT`. Run the command again with the path of the release's `ticketingd`
+after COMMIT, which writes the folder `COMMIT-ticketingd`. Never regenerate a folder to make a test
+pass.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from ticketing_server.admin.cli.command import main as run_admin
 from ticketing_server.testing import ClusterProcesses, ServerProcess, start_together
 
 from tools.builds.environments import ROOT
+from tools.builds.released import RECORDED
 from tools.release import names as released_names
 from tools.testing.small_disks import MIB, small_disk
 
@@ -53,8 +54,11 @@ BY_TICKETINGD = (
     "6e442c07-ticketingd",
     "ff24fa34-ticketingd",
     "967af443-ticketingd",
+    "3756dbac-ticketingd",
 )
-"""The folders that a release's `ticketingd` wrote. They have no names."""
+"""The folders that a release's `ticketingd` wrote."""
+WRITERS = (*RECORDED, *BY_TICKETINGD)
+"""All folders of fixtures. The tests treat each like a commit."""
 WITHOUT_CONFLICT = (*WITHOUT_STOP_FILES, "0985f19c", "e37a5199", "40144d1b", "62287ab7", "6e442c07")
 """The releases that never write `stopped-conflict`."""
 WITHOUT_SMALL_SEGMENTS = (*WITHOUT_CONFLICT, "ff24fa34")

@@ -19,12 +19,10 @@ from ticketing_spec.formats.codec import Values
 
 from tests.formats import format_values as values
 from tests.formats.format_values import FORMATS
-from tools.builds.released import RECORDED
-from tools.release.fixtures import BY_TICKETINGD
+from tools.release.fixtures import FIXTURES, WITHOUT_SHARING, WITHOUT_SUCCESSION, WRITERS
 
-FIXTURES = Path(__file__).parents[1] / "released" / "fixtures"
-WITH_SUCCESSION = (*RECORDED[2:], *BY_TICKETINGD)
-TABLE_VERSIONS = {"cab426a": 1, "e7edcf54": 2} | dict.fromkeys(WITH_SUCCESSION, 2)
+WITH_SUCCESSION = [commit for commit in WRITERS if commit not in WITHOUT_SUCCESSION]
+TABLE_VERSIONS = dict.fromkeys(WRITERS, 2) | {WITHOUT_SHARING: 1}
 CLUSTER = ("./0", "./1", "./2")
 DIRECTORIES = [
     *((commit, "durable", ".") for commit in TABLE_VERSIONS),

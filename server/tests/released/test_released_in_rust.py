@@ -26,11 +26,8 @@ from ticketing_server.storage.store import DEFAULT_SIZES
 from ticketing_sim.table_view import view
 from ticketing_sim.twin_store import Copy, compare_openings
 
-from tools.builds.released import RECORDED
-from tools.release.fixtures import BY_TICKETINGD
+from tools.release.fixtures import FIXTURES, WRITERS
 
-FIXTURES = Path(__file__).with_name("fixtures")
-WRITERS = (*RECORDED, *BY_TICKETINGD)
 EXPECTED = {
     commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
 }

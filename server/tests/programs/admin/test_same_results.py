@@ -27,9 +27,9 @@ from tests.programs.admin.stored import BACKUP, FIXTURES, NODE_SECRET, files, st
 from tests.programs.admin_tool import PYTHON_TOOL, RUST_TOOL, Tool, at
 from tests.programs.marks import compares_tools
 from tests.programs.servers import ADMIN, PYTHON, Server
+from tools.release.fixtures import WRITERS
 
 pytestmark = compares_tools
-WRITERS = sorted(path.name for path in FIXTURES.iterdir())
 GUARDS = "--restart-grace 90s --tokens-above 8000000000000000000"
 CASES = [
     *((f"{writer}/backup", "restore --slots 1") for writer in WRITERS),

@@ -27,7 +27,7 @@ from tests.programs.marks import starts_both
 from tests.programs.released import released_data
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
 from tools.builds.released import RECORDED
-from tools.release.fixtures import FIXTURES, SETTINGS, access_settings, secret_of
+from tools.release.fixtures import FIXTURES, SETTINGS, WRITERS, access_settings, secret_of
 
 pytestmark = pytest.mark.slow
 
@@ -315,7 +315,7 @@ def test_a_data_directory_adds_the_same_metrics(program: list[str], tmp_path: Pa
 
 @starts_both
 @pytest.mark.parametrize("name", ["durable", "backup"])
-@pytest.mark.parametrize("commit", released_data.WRITERS)
+@pytest.mark.parametrize("commit", WRITERS)
 def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
     program: list[str], tool: Tool, commit: str, name: str, tmp_path: Path
 ) -> None:

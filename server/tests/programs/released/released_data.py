@@ -13,18 +13,15 @@ import ticketing.sync
 from ticketing_server.testing import START_TIMEOUT_S
 
 from tests.programs.servers import Server
-from tools.builds.released import RECORDED
 from tools.release.fixtures import (
-    BY_TICKETINGD,
     FIXTURES,
     SECRETS,
     WITHOUT_SHARING,
+    WRITERS,
     contents,
     secret_of,
 )
 
-WRITERS = (*RECORDED, *BY_TICKETINGD)
-"""The folders of fixtures. The tests treat each like a commit."""
 EXPECTED = {
     commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
 }
