@@ -20,7 +20,7 @@ from tests.cluster.node_network import SECOND, TABLES, founded
 from tests.dispatcher.dispatcher_driver import SPEC
 
 RELEASED_CHECKSUMS = {1: "a19eb8c5b0d21e471d223462889ba42a", 2: "3af25c67614bd8c059f2ed12a4b6cc86"}
-"""What 0.7.0 computes for `every_reply`, by table version. Never change one of these.
+"""What 1.0.0 computes for `every_reply`, by table version. Never change one of these.
 
 A node that worded a reply differently would differ from its older peers for good.
 """

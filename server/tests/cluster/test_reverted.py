@@ -117,7 +117,7 @@ def test_a_copy_from_an_earlier_term_is_recognised_even_if_its_log_is_longer(
 def test_the_leader_recognises_a_follower_that_does_not_notice(
     node_kind: Program, understands: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A node of the first release neither notices nor understands the leader's message."""
+    """The leader must not count on the follower, even if its message has no effect there."""
     network = founded(node_kind)
     leader = network.leader()
     host = revert(network)

@@ -76,8 +76,8 @@ def decode_member(payload: bytes) -> tuple[int, int]:
 def encode_founding(configuration: Configuration, version: int = 1) -> bytes:
     """Encode the payload for a cluster's first log entry.
 
-    `version` is the state machine's first version. It is left out if it is 1, because nodes of that
-    version can't read it. Raise `ValueError` if a slot is vacant or the cluster id is missing.
+    `version` is the state machine's first version. It is left out if it is 1, as in the stored logs
+    of that version. Raise `ValueError` if a slot is vacant or the cluster id is missing.
     """
     if [slot for slot, _ in configuration.members] != list(range(configuration.slots)):
         raise ValueError(

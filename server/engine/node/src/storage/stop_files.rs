@@ -11,7 +11,7 @@ use crate::formats_gen::{
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum StopFile {
     /// The leader lacks an entry that the node knows to be committed. This file only changes the
-    /// reason for `Retired`, which also keeps an older release from starting.
+    /// reason for `Retired`. Without that file, it means nothing.
     Conflict,
     /// The node has lost entries that it had acknowledged.
     Retired,
@@ -92,7 +92,7 @@ impl StopFile {
 
 pub fn write_stop_file(directory: &dyn Directory, file: StopFile) -> io::Result<()> {
     if file == StopFile::Retired && directory.list()?.contains(&STOPPED_CONFLICT_FILE.into()) {
-        // An older release's `recover` has left it behind.
+        // A leftover would give this stop the wrong reason.
         directory.unlink(STOPPED_CONFLICT_FILE)?;
     }
     directory.create(file.name(), 0)?;

@@ -99,13 +99,10 @@ def _move(path: Path, names: list[str], number: str) -> None:
     ):
         os.close(os.open(_MARK, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=top))
         sync_folder(top)
-        # Older releases refuse the mark only once the identity is gone.
-        for is_identity in (True, False):
-            for name in names:
-                if (name == formats.IDENTITY_FILE) == is_identity:
-                    os.rename(name, name, src_dir_fd=top, dst_dir_fd=to)
-            sync_folder(to)
-            sync_folder(top)
+        for name in names:
+            os.rename(name, name, src_dir_fd=top, dst_dir_fd=to)
+        sync_folder(to)
+        sync_folder(top)
         os.unlink(_MARK, dir_fd=top)
         sync_folder(top)
 
