@@ -1,0 +1,98 @@
+"""Follows the page on upgrades, from the last release and from the oldest stored data."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+from hosts import Host, Site, eventually
+from recovery_steps import RESTORE, choose
+from runbooks import Reader, follows
+
+from tools.builds.released import LAST
+from tools.release.fixtures import FIXTURES, WITHOUT_SHARING
+
+pytestmark = pytest.mark.slow
+BEFORE_1_0 = "upgrade.md#from-a-version-before-100"
+OLDEST = FIXTURES / WITHOUT_SHARING
+"""The only fixtures with table version 1."""
+
+
+def change_release(reader: Reader, host: Host, commit: str = "") -> None:
+    stop, start = reader.blocks("upgrade.md")
+    reader.run(stop, host)
+    host.install(commit)
+    reader.run(start, host)
+
+
+@follows("upgrade.md", "upgrade.md#going-back")
+def test_the_last_release_is_upgraded_and_comes_back_node_by_node(
+    site: Site, reader: Reader
+) -> None:
+    hosts = site.cluster(LAST)
+    site.start_job()
+    for commit in ("", LAST):
+        for host in hosts:
+            change_release(reader, host, commit)
+        assert [host.runs_ticketingd() for host in hosts] == [not commit] * len(hosts)
+        site.expect_job()
+        site.take(options="--limit 2")
+
+    # No node must be stopped while another is down.
+    stop, _ = reader.blocks("upgrade.md")
+    reader.run(stop, hosts[2])
+    reader.run(stop, hosts[1], code=7)
+    assert hosts[1].is_running
+
+
+def test_the_last_release_restores_the_backup_from_before_the_upgrade(
+    site: Site, reader: Reader
+) -> None:
+    a, b, c = hosts = site.cluster(LAST)
+    token = site.take("held")
+    eventually(lambda: a.status()["tickets"], "slot 0 has the ticket")
+    reader.run(*reader.blocks("backup.md#take-a-backup"), a)
+    for host in hosts:
+        change_release(reader, host)
+
+    set_aside, restore, start = reader.blocks(RESTORE)
+    reader.run(set_aside, *hosts)
+    for host in hosts:
+        host.install(LAST)
+    choose(reader, a, token, grace="1s")
+    reader.run(restore, a)
+    reader.run(start, b, c)
+    assert site.take() > token
+    assert site.is_refused("held")
+
+
+@follows(BEFORE_1_0, "upgrade.md#the-table-version")
+def test_the_oldest_data_opens_and_its_table_version_rises(site: Site, reader: Reader) -> None:
+    stop, start = re.findall(r"`(systemctl [^`]*)`", reader.sections[BEFORE_1_0])
+    a, b, c = hosts = [site.add(slot) for slot in range(3)]
+    for slot, host in enumerate(hosts):
+        host.run(f"""
+            {stop}
+            install -d -m 700 /var/lib/ticketing
+            tar -xzf {OLDEST}/cluster.tar.gz -C /var/lib/ticketing --strip-components 2 ./{slot}
+            chown -R ticketing: /var/lib/ticketing
+        """)
+    site.use(hosts)
+    stored = json.loads((OLDEST / "expected.json").read_text())["cluster"]
+
+    # The version can't rise while a node is missing.
+    for host in (a, b):
+        host.run(start)
+    assert site.take() > stored["last_token"]
+    assert site.leader().status()["table_version"] == 1
+    refusal = site.client_host.run("ticketing acquire --limit 2 semaphore", code=64)
+    assert "upgrade_pending" in refusal
+
+    c.run(start)
+    eventually(lambda: all(it.status()["table_version"] == 2 for it in hosts), "the version rises")
+    assert re.search(r"table version +2\n", a.admin("status"))
+    site.take(options="--limit 2")
+    listed = json.loads(site.leader().admin("--json tickets"))["tickets"]
+    assert {it["token"] for it in listed} > {it["token"] for it in stored["tickets"]}
+    assert site.is_refused("orders/42")
