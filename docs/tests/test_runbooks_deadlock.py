@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 JOB = """
 import pathlib, ticketing.sync
-lease = dict(lease=10, auto_extend=True)
+lease = dict(lease=10)
 with ticketing.sync.connect(name="{name}") as client, client.acquire("{first}", **lease):
     client.acquire("gate").release()
     with client.acquire("{second}"):

@@ -62,7 +62,7 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     assert "second" in site.leader().admin("tickets --key pool")
 
     for name, signal in (("killed", "KILL"), ("stopped", "STOP")):
-        start_job(client_host, name, f"orders/{name}", "lease=15, auto_extend=True")
+        start_job(client_host, name, f"orders/{name}", "lease=15")
         client_host.run(f"kill -{signal} $(cat {name}.pid)")
     site.take("orders/killed")
     assert prometheus.expect("TicketingLeasesRunOut")["runbook_url"].endswith("#leases-run-out")

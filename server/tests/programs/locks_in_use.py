@@ -36,7 +36,7 @@ def locks_in_use(
                 for name in sorted(names)
             }
             wanted = list(held.items())
-            tickets: list[Any] = []  # Clients release unreferenced tickets.
+            tickets: list[Any] = []  # Clients don't renew unreferenced tickets.
             for begin in range(0, len(wanted), _PART):
                 part = wanted[begin : begin + _PART]
                 tickets += await asyncio.gather(

@@ -65,7 +65,7 @@ def test_a_large_backup_and_a_long_list_come_through_a_unix_socket(
 ) -> None:
     settings = {"admin_listen": f"unix:{tmp_path}/admin", "data_dir": str(tmp_path / "data")}
     with Server(program, **settings) as server, ticketing.sync.connect(server.url) as client:
-        held = hold_long_keys(client, 1_500_000)  # Clients release unreferenced tickets.
+        held = hold_long_keys(client, 1_500_000)  # Clients don't renew unreferenced tickets.
         tokens = [str(ticket.token) for ticket in held]
         assert [
             it["token"] for it in tool.from_json("tickets", "--all", *at(server))["tickets"]

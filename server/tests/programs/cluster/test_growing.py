@@ -55,18 +55,21 @@ def test_one_server_grows_to_three_moves_a_node_and_is_restored_as_five(
     with Cluster(program, tmp_path, 3, SECRET) as cluster:
         first = str(tmp_path / "0")
         with ExitStack() as stack:
-            with Server(program, SECRET, data_dir=first, listen=cluster.addresses[0]):
-                holder = stack.enter_context(ticketing.sync.connect(cluster.url, secret=SECRET))
+            with Server(program, SECRET, data_dir=first, listen=cluster.addresses[0]) as single:
+                holder = stack.enter_context(ticketing.sync.connect(single.url, secret=SECRET))
                 held = holder.acquire("held", lease=600.0)
                 kept = holder.acquire("kept", lease=600.0)
             assert tool.run(["grow", "--data-dir", first]) == 0
             cluster.nodes[0].arguments = ["--admin-listen", admin_address]
             cluster.start()
             wait_until_ready(*cluster.nodes)
+            # The holder knows only the address of node 0.
+            held.extend()
+            reference = held.hand_over()
             cluster.kill(0)
             with ticketing.sync.connect(cluster.url, secret=SECRET) as other:
                 assert other.try_acquire("held") is None
-                held.release()
+                other.adopt(reference).release()
                 with other.acquire("held", wait_timeout=WAIT_S) as ticket:
                     assert ticket.token > kept.token
             cluster.restart(0)

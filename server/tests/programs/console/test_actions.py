@@ -29,7 +29,7 @@ def test_a_ticket_is_ended_with_its_token_and_a_reason(
         Server(program, admin_secret_file=secret_file, **CONSOLE, **mode) as server,
         ticketing.sync.connect(server.url) as client,
     ):
-        ticket = client.acquire("orders/42")  # Clients release unreferenced tickets.
+        ticket = client.acquire("orders/42")  # Clients don't renew unreferenced tickets.
         token = ticket.token
         asked = {"key": "orders/42", "token": token}
         assert post(server, "release", **asked) == (400, "Give a reason of 1 to 200 characters.")

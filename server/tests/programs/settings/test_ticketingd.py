@@ -222,9 +222,8 @@ def test_a_key_is_logged_as_the_reference_logs_it(start: Start, style: str) -> N
     with Server(PYTHON, log_format=style) as reference:
         for server in (start(log_format=style), reference):
             with ticketing.sync.connect(server.url) as client:
-                ticket = client.acquire('größe, "x"\n\u202e\\', lease=1.0)
+                client.acquire('größe, "x"\n\u202e\\', lease=1.0).hand_over()
                 server.logs("lease_over")
-                del ticket  # Until here, the reference kept the client from releasing it.
             (line,) = (line for line in server.log.splitlines() if "lease_over" in line)
             found.append(json.loads(line)["keys"] if style == "json" else line.split('"')[1])
     assert found[0] == found[1]
