@@ -6,7 +6,6 @@ import re
 import textwrap
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from tools.builds.environments import ROOT
 from tools.machines import programs
@@ -21,18 +20,18 @@ HELD = 75
 """The exit code of `ticketing` for a key that somebody holds."""
 
 
-def text_of(section: str, clone: Path = ROOT) -> str:
+def text_of(section: str) -> str:
     """Return a section, such as `server.md#memory`, without its subsections."""
     page, _, anchor = section.partition("#")
-    (path,) = (*clone.glob(f"docs/{page}"), *clone.glob(f"docs/operate/{page}"))
+    (path,) = (*ROOT.glob(f"docs/{page}"), *ROOT.glob(f"docs/operate/{page}"))
     _, *parts = re.split(r"(?m)^##+ (.*)", f"## \n{path.read_text()}")
     anchors = [re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in parts[::2]]
     return parts[1::2][anchors.index(anchor)]
 
 
-def blocks(section: str, clone: Path = ROOT) -> list[str]:
+def blocks(section: str) -> list[str]:
     """Return the commands of a section."""
-    return code_blocks(text_of(section, clone), "sh")
+    return code_blocks(text_of(section), "sh")
 
 
 def steps_in(name: str) -> list[str]:

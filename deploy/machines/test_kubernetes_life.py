@@ -10,9 +10,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 
 import pytest
-from chart import KUBECTL, OLD, SLOTS, Release, lock_user, steps, with_values
+from chart import KUBECTL, SLOTS, Release, lock_user, steps, with_values
 from manual import choose_grace_and_token, steps_in
 
+from tools.builds.released import LAST
 from tools.machines.control_plane import control_plane, volume_of
 from tools.machines.images import released_image, ticketingd_image
 from tools.machines.kubelets import with_kubelet
@@ -26,7 +27,7 @@ ADMIN = "settings.TICKETING_ADMIN_LISTEN=127.0.0.1:5229"
 @pytest.fixture
 def release(client_host: ClientHost, request: pytest.FixtureRequest) -> Iterator[Release]:
     """The parameter says for how many seconds DNS keeps an address. kubeadm's default is 30."""
-    archives = [ticketingd_image(), released_image(OLD)]
+    archives = [ticketingd_image(), released_image(LAST)]
     states = {name: with_kubelet(client_host, name) for name in ADDRESSES}
     with ExitStack() as stack:
         plane = stack.enter_context(control_plane(client_host))
@@ -91,10 +92,10 @@ def lose_volume(release: Release) -> None:
     assert "new_data_dir" in plane.run(f"{KUBECTL} logs ticketing-1")
 
 
-def test_an_old_release_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
-    release.install(f"image.tag={OLD}", chart="old-chart")
+def test_the_last_release_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
+    release.install(f"image.tag={LAST}", chart="old-chart")
     with lock_user(release, "held") as user:
-        upgrade(release, OLD)
+        upgrade(release, LAST)
         user.expect_no_loss("the new chart with the old image")
         change_secrets(release)
         user.expect_no_loss("changed secrets")

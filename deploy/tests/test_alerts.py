@@ -146,7 +146,7 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
     "new clients arrive": (clients("0+5x20", welcomed="0+5x20"), {}),
     "single new clients give up": (clients("0x8 1 2x10"), {}),
     "new clients went to an earlier leader": (clients("0+5x20", leader_changes="0x9 1x10"), {}),
-    "the leader runs an older release": (clients("0+5x20", welcomed="_x20"), {}),
+    "the leader's count of welcomes is missing": (clients("0+5x20", welcomed="_x20"), {}),
     "the followers name a leader that can't serve": (
         cluster("b") | NOBODY_LEADS | RETURNING,
         {"TicketingNoLeader": 1},

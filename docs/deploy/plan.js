@@ -60,7 +60,7 @@ class Plan {
     this.memory = sizeBytes(answers["max-memory"] ?? "");
     this.hasHosts = this.platform !== "helm" || Boolean(answers.external);
     this.isGrown = this.isCluster && this.platform !== "helm" && Boolean(answers.grow);
-    /** Whether the nodes have their folders inside the data directory, as earlier versions of this page arranged them. */
+    /** Whether the nodes have their folders inside the data directory, as `node0`, `node1` and so on. */
     this.isNested = this.isCluster && !this.isGrown && Boolean(answers.nested);
     this.namespace = answers.namespace || "ticketing";
     this.image = answers.image || this.program;
