@@ -15,8 +15,10 @@ int main(void)
     }
     printf("I hold %s with token %llu\n", ticketing_ticket_key(ticket),
            (unsigned long long)ticketing_ticket_token(ticket));
-    ticketing_release(ticket, NULL);
+    ticketing_status status = ticketing_release(ticket, &error); /* This fails if the lock was lost. */
+    if (status != TICKETING_OK)
+        fprintf(stderr, "%s\n", error.text);
     ticketing_ticket_free(ticket);
     ticketing_client_free(client);
-    return 0;
+    return status == TICKETING_OK ? 0 : 1;
 }

@@ -12,9 +12,9 @@
  *   ticketing_timeout_ms(), then call ticketing_process(), and collect the completed calls
  *   with ticketing_next_done().
  *
- * A ticket is renewed until you release it or close the client, unless its `auto_extend` is 0. The
- * client starts a thread for that. Without a renewed ticket, it pings and reconnects only while your
- * program is calling it.
+ * A ticket is renewed until you release or free it, or close the client, unless its `auto_extend` is 0.
+ * Your event loop renews the tickets that it gets from watched calls. For all others, the client starts
+ * a thread. Without that thread, it pings and reconnects only while your program is calling it.
  */
 #ifndef TICKETING_H
 #define TICKETING_H
@@ -208,10 +208,9 @@ TICKETING_API int64_t ticketing_ticket_expires_at_ms(ticketing_ticket *ticket);
  * are still held when the client closes count as lost. If only the release finds the loss, the
  * release returns TICKETING_LOST and this function still returns TICKETING_OK.
  *
- * If a reconnect or a renewal is due, this function waits for it, so that a check between the steps
- * of a job keeps the ticket. It waits no longer than the time since the previous check, or than the
- * reply timeout. It doesn't wait if another thread runs the client, or if the program has called
- * ticketing_process().
+ * If a reconnect or a renewal is due, this function waits for it, because that may reveal a loss. It
+ * waits no longer than the time since the previous check, or than the reply timeout. It doesn't wait if
+ * another thread of the program runs the client, or if the program has called ticketing_process().
  *
  * In a forked child, a ticket of the parent gives TICKETING_CLOSED, and TICKETING_LOST once the
  * lease that it had at the fork has ended.
@@ -230,8 +229,11 @@ TICKETING_API ticketing_status ticketing_hand_over(ticketing_ticket *ticket, cha
 /**
  * Frees a ticket. If the ticket is still held, this function releases it without waiting for the
  * server's reply. It waits, for up to a second, only if the connection has been idle or is down and
- * no thread or event loop runs the client. After a wait in vain, the client's tickets are freed
+ * no other call or event loop runs the client. After a wait in vain, the client's tickets are freed
  * without waiting for the next second. Does nothing if `ticket` is NULL.
+ *
+ * This function can't fail, so call ticketing_release() first to learn of a loss. If you don't, and the
+ * client has no `on_log`, the loss is written to standard error.
  */
 TICKETING_API void ticketing_ticket_free(ticketing_ticket *ticket);
 /** @} */
@@ -326,7 +328,10 @@ TICKETING_API short ticketing_events_wanted(ticketing_client *client);
  * registered with ticketing_call_watch() has completed.
  */
 TICKETING_API int ticketing_timeout_ms(ticketing_client *client);
-/** Performs pending I/O and handles expired deadlines, without waiting. */
+/**
+ * Performs pending I/O and handles expired deadlines, without waiting. After the first call, the
+ * tickets of watched calls start no thread, so your loop must keep turning to renew them.
+ */
 TICKETING_API void ticketing_process(ticketing_client *client);
 /**
  * Returns the next completed call that was registered with ticketing_call_watch(), or NULL if there

@@ -122,7 +122,9 @@ static ticketing_status set_tls(ticketing_client *client, const ticketing_option
     const ticketing_options options = {
         .tls_ca = ca, .tls_cert = cert, .tls_key = key, .tls_server_name = given->tls_server_name};
     ticketing_status status = TICKETING_INVALID_ARGUMENT;
-    if (key && !cert && !given->tls_key)
+    if (given->tls_key && !cert)
+        *error = tk_error(status, "tls_key needs a certificate: set tls_cert or TICKETING_CLIENT_CERT_FILE");
+    else if (key && !cert)
         *error = tk_error(status, "TICKETING_CLIENT_KEY_FILE needs a certificate: set TICKETING_CLIENT_CERT_FILE");
     else
         status = tk_tls_context_new(&options, &client->transport.tls, error);
@@ -135,7 +137,8 @@ static ticketing_status set_tls(ticketing_client *client, const ticketing_option
 static ticketing_status set_target(struct tk_settings *settings, const char *given, ticketing_error *error)
 {
     char *url = given_or_variable(given, "TICKETING_URL");
-    ticketing_status status = tk_parse_url(url && *url ? url : "ticketing://127.0.0.1", &settings->target, error);
+    settings->uses_default_url = url == NULL;
+    ticketing_status status = tk_parse_url(url ? url : "ticketing://127.0.0.1", &settings->target, error);
     free(url);
     return status;
 }
@@ -146,7 +149,7 @@ static ticketing_status set_transport(ticketing_client *client, const ticketing_
     client->transport.uses_tls = client->settings.target.tls;
     if (client->transport.uses_tls)
         return set_tls(client, options, error);
-    if (options->tls_ca || options->tls_cert || options->tls_server_name) {
+    if (options->tls_ca || options->tls_cert || options->tls_key || options->tls_server_name) {
         *error = tk_error(TICKETING_INVALID_ARGUMENT, "TLS options were given, but the URL is not ticketings://");
         return error->status;
     }
@@ -180,6 +183,27 @@ ticketing_status tk_apply_options(ticketing_client *client, const char *url, con
         set_times(settings, options, error) != TICKETING_OK)
         return error->status;
     return set_transport(client, options, error);
+}
+
+static struct tk_quoted quote(const char *text)
+{
+    ticketing_key key = {text, strlen(text)};
+    return tk_quote(&(struct tk_keys){.count = 1, .shown = &key});
+}
+
+void tk_warn_of_prefix_variable(ticketing_client *client)
+{
+    const char *wanted = getenv("TICKETING_KEY_PREFIX"), *prefix = client->settings.key_prefix;
+    if (wanted == NULL || *wanted == '\0' || strcmp(wanted, prefix) == 0)
+        return;
+    char text[1000];
+    snprintf(text, sizeof text,
+             "TICKETING_KEY_PREFIX is %s, but this client's key prefix is %s; the client doesn't read that variable,"
+             " so pass its value as key_prefix",
+             quote(wanted).text, quote(prefix).text);
+    tk_lock(client);
+    tk_warn_always(client->core, text);
+    tk_leave(client);
 }
 
 static bool reload_secret(ticketing_client *client, ticketing_error *error)

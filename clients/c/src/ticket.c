@@ -135,7 +135,7 @@ static void await_release(ticketing_call *call)
 }
 
 /*
- * Releases a ticket that is being freed. If no thread or event loop runs the client, the server may
+ * Releases a ticket that is being freed. If no call or event loop runs the client, the server may
  * have dropped the idle connection, and nobody would reconnect to send the release. In that case,
  * returns a call to wait for.
  */
@@ -154,6 +154,17 @@ static ticketing_call *release_unattended(ticketing_client *client, struct tk_ti
     return call;
 }
 
+/* Freeing can't fail, so this is the last chance to report a loss. A logger has heard of it already. */
+static void report_unseen_loss(const ticketing_ticket *handle)
+{
+    struct tk_ticket *ticket = handle->ticket;
+    if (handle->was_released)
+        return;
+    ticket->is_freed = true;
+    if (ticket->state == TK_LOST && ticket->reason != TICKETING_LOST_CLOSED && !handle->client->on_log)
+        tk_warn_always(ticket->core, tk_lost_error(ticket).text);
+}
+
 void ticketing_ticket_free(ticketing_ticket *ticket)
 {
     if (ticket == NULL)
@@ -164,6 +175,7 @@ void ticketing_ticket_free(ticketing_ticket *ticket)
     if (is_ours(ticket)) {
         if (ticket->ticket->state == TK_HELD)
             call = release_unattended(client, ticket->ticket, now_ns);
+        report_unseen_loss(ticket);
         tk_ticket_unref(ticket->ticket);
         tk_drive(client, now_ns);
     } else if (has_copy(ticket)) {
@@ -191,6 +203,7 @@ static ticketing_call *begin(ticketing_ticket *ticket, enum operation operation,
         ticketing_error error = forked_error();
         tk_call_complete(client->core, &call->call, NULL, &error);
     } else if (operation == RELEASE) {
+        ticket->was_released = true;
         tk_read_before_release(client, now_ns);
         tk_release(ticket->ticket, &call->call, now_ns);
     } else {

@@ -15,6 +15,10 @@ target_link_libraries(replayer PRIVATE ticketing)
 target_compile_options(replayer PRIVATE -Wall -Wextra)
 target_compile_definitions(replayer PRIVATE _GNU_SOURCE)
 
+add_test(NAME discarded_tickets
+         COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 5" sh ${CMAKE_CXX_COMPILER} -std=c++17
+                 -fsyntax-only -I${PROJECT_SOURCE_DIR}/include ${CMAKE_CURRENT_SOURCE_DIR}/discarded_tickets.cpp)
+
 # libFuzzer requires clang.
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
   add_executable(fuzz fuzz.c rig.c)
@@ -45,7 +49,7 @@ file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
 
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
                            sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp
-                           renewal_test.cpp keeper_test.cpp)
+                           renewal_test.cpp keeper_test.cpp losses_test.cpp)
 target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
@@ -57,7 +61,7 @@ target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_l
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
 foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test
-              renewal_test)
+              renewal_test losses_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
 endforeach()
 add_test(NAME slow COMMAND server_test slow)

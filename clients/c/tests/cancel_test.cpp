@@ -19,7 +19,7 @@ TEST(another_thread_cancels_an_acquire)
     Ticket held = client.acquire("k", fixed_lease(1h));
     ticketing::Canceller cancellers[] = {client.canceller(), client.canceller()};
     auto acquire = [&](int at) {
-        CHECK(status_of([&] { client.acquire("k", cancellable(cancellers[at])); }) == TICKETING_CANCELLED);
+        CHECK(status_of([&] { return client.acquire("k", cancellable(cancellers[at])); }) == TICKETING_CANCELLED);
     };
     std::thread threads[2];
     for (int at : {0, 1}) {
@@ -48,7 +48,7 @@ TEST(a_signal_handler_cancels_an_acquire)
         eventually("the call waits", [] { return shared().count("waiters") == 1; });
         kill(getpid(), SIGUSR1);
     });
-    CHECK(status_of([&] { client.acquire("k", cancellable(canceller)); }) == TICKETING_CANCELLED);
+    CHECK(status_of([&] { return client.acquire("k", cancellable(canceller)); }) == TICKETING_CANCELLED);
     killer.join();
     std::signal(SIGUSR1, SIG_DFL);
     held.release();
@@ -61,8 +61,8 @@ TEST(a_canceller_is_rejected_for_another_client_for_adopt_and_as_a_default)
     ticketing::Canceller canceller = other.canceller();
     ticketing::Options options;
     options.acquire = cancellable(canceller);
-    CHECK(message_contains(error_of([&] { client.acquire("k", cancellable(canceller)); }), "another client"));
-    CHECK(message_contains(error_of([&] { other.adopt("1:k", cancellable(canceller)); }), "canceller"));
+    CHECK(message_contains(error_of([&] { return client.acquire("k", cancellable(canceller)); }), "another client"));
+    CHECK(message_contains(error_of([&] { return other.adopt("1:k", cancellable(canceller)); }), "canceller"));
     CHECK(message_contains(error_of([&] { Client::lazy(shared().url(), options); }), "canceller"));
 }
 
@@ -74,7 +74,7 @@ TEST(a_client_can_be_created_before_its_server)
     CHECK(ticketing_descriptor(client.get()) == -1);
     AcquireOptions brief;
     brief.wait_timeout = unit();
-    CHECK(message_contains(error_of([&] { client.acquire("k", brief); }), "is a server running there?"));
+    CHECK(message_contains(error_of([&] { return client.acquire("k", brief); }), "is a server running there?"));
     Server server({"--listen", "unix:" + folder / "socket"});
     client.acquire("k").release();
     CHECK(status_of([] { Client::lazy("http://host"); }) == TICKETING_INVALID_ARGUMENT);

@@ -27,3 +27,24 @@ TEST(the_readmes_try_acquire_holds_the_key_in_its_block)
     CHECK(was_held);
     CHECK(client.inspect("report").holder_count == 0);
 }
+
+// The first example, in which a test can run code where the example prints, and so holds its lock.
+static std::function<void()> while_holding;
+#define main quickstart
+#define printf(...) while_holding()
+#include "../examples/quickstart.c"
+#undef printf
+#undef main
+
+TEST(the_first_example_fails_if_its_lock_is_lost)
+{
+    Server server;
+    setenv("TICKETING_URL", server.url().c_str(), 1);
+    while_holding = [] {};
+    CHECK(quickstart() == 0);
+    while_holding = [&] { server.replace(); };
+    int exit_code = 0;
+    std::string written = standard_error_of([&] { exit_code = quickstart(); });
+    unsetenv("TICKETING_URL");
+    CHECK(exit_code == 1 && written.find("is lost") != std::string::npos);
+}

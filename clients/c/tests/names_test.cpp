@@ -1,4 +1,4 @@
-// Tests how a cluster's client runs its look-ups without a thread. Lockstep checks the core's rules.
+// Tests how a cluster's client runs its look-ups without a thread for them. Lockstep checks the core's rules.
 #include "resolver.hpp"
 #include "server.hpp"
 

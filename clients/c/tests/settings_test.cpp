@@ -86,12 +86,48 @@ TEST(a_timeout_that_has_overflowed_is_explained)
                message_contains(error, "seconds::max()") && message_contains(error, "ticketing::forever");
     };
     Client client = Client::lazy(shared().url());
-    CHECK(explains(error_of([&] { client.acquire("k", {{}, -1s}); })));
+    CHECK(explains(error_of([&] { return client.acquire("k", {{}, -1s}); })));
     for (auto field : {&ticketing::Options::connect_for, &ticketing::Options::reply_timeout}) {
         ticketing::Options options;
         options.*field = -1s;
         CHECK(explains(error_of([&] { Client::lazy(shared().url(), options); })));
     }
-    CHECK(message_contains(error_of([&] { client.acquire("k", fixed_lease(-1s)); }), "seconds::max()"));
-    CHECK(status_of([&] { client.acquire("k", {{}, -1ns}); }) == TICKETING_INVALID_ARGUMENT);
+    CHECK(message_contains(error_of([&] { return client.acquire("k", fixed_lease(-1s)); }), "seconds::max()"));
+    CHECK(status_of([&] { return client.acquire("k", {{}, -1ns}); }) == TICKETING_INVALID_ARGUMENT);
+}
+
+// REQ-URL-PREFIXVARIABLE
+TEST(a_prefix_variable_that_differs_is_warned_of)
+{
+    ticketing::Options options;
+    auto written = [&](const char *variable, const char *prefix) {
+        setenv("TICKETING_KEY_PREFIX", variable, 1);
+        options.key_prefix = prefix;
+        std::string text = standard_error_of([&] { Client::lazy("ticketing://127.0.0.1:1", options); });
+        unsetenv("TICKETING_KEY_PREFIX");
+        return text;
+    };
+    const std::string warning = "TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"\"; the client"
+                                " doesn't read that variable, so pass its value as key_prefix";
+    CHECK(written("staging/", "") == "ticketing: " + warning + "\n");
+    CHECK(written("staging/", "staging/").empty() && written("", "staging/").empty());
+    CHECK(written("a\n", "a").find("is \"a\\x0a\", but this client's key prefix is \"a\"") != std::string::npos);
+    std::vector<std::string> logged;
+    options.on_log = [&](ticketing_log_level level, const char *line) {
+        if (level == TICKETING_LOG_WARNING)
+            logged.emplace_back(line);
+    };
+    CHECK(written("staging/", "").empty() && logged == std::vector{warning});
+}
+
+// The clients are lazy, so a client that wrongly accepts its settings still dials nothing.
+TEST(settings_that_would_be_dropped_are_refused)
+{
+    setenv("TICKETING_URL", "ticketing://127.0.0.1:1", 1);
+    CHECK(status_of([] { Client::lazy(""); }) == TICKETING_INVALID_ARGUMENT);
+    unsetenv("TICKETING_URL");
+    ticketing::Options options;
+    options.tls_key = "client.key";
+    CHECK(message_contains(error_of([&] { Client::lazy("ticketing://127.0.0.1:1", options); }), "ticketings://"));
+    CHECK(message_contains(error_of([&] { Client::lazy("ticketings://127.0.0.1:1", options); }), "tls_cert"));
 }

@@ -155,6 +155,6 @@ SLOW_TEST(tickets_that_are_freed_together_wait_only_once_for_a_server_that_greet
 SLOW_TEST(a_freed_ticket_is_released_even_if_its_client_is_never_closed)
 {
     std::string url = shared().url();
-    in_a_child([&] { (new Client(url))->acquire("k", fixed_lease(1h)); });
+    in_a_child([&] { Ticket freed = (new Client(url))->acquire("k", fixed_lease(1h)); });
     shared().expect_empty();
 }

@@ -95,6 +95,8 @@ void tk_call_complete(struct tk_core *core, struct tk_call *call, struct tk_tick
 void tk_calls_complete(struct tk_core *core, struct tk_list *calls, const ticketing_error *error);
 void tk_log(struct tk_core *core, ticketing_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Logs a warning that must not go unseen. If the program has no logger, it is for standard error. */
+void tk_warn_always(struct tk_core *core, const char *text);
 void tk_notify(struct tk_core *core, ticketing_event event, struct tk_keys *keys);
 void tk_notice_free(struct tk_notice *notice);
 
@@ -221,6 +223,7 @@ struct tk_ticket {
     struct tk_list deferred;       /* owned: extends queued behind the one in flight */
     bool is_gone_on_server;        /* no release is sent for it; shutting down sets this too */
     bool refusal_logged;           /* a forbidden renewal was logged, so retries stay quiet */
+    bool is_freed;                 /* by the program, so no caller learns how its release ends */
     bool release_sent, release_completed;
     ticketing_error *release_error;
     struct tk_list release_calls, loss_calls;

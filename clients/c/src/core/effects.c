@@ -48,6 +48,14 @@ void tk_calls_complete(struct tk_core *core, struct tk_list *calls, const ticket
         tk_call_complete(core, TK_CONTAINER(calls->next, struct tk_call, node), NULL, error);
 }
 
+static void add_log_line(struct tk_core *core, ticketing_log_level level, const char *text)
+{
+    struct tk_notice *notice = tk_allocate(sizeof *notice);
+    notice->level = level;
+    notice->text = tk_copy_text(text);
+    tk_list_append(&core->notices, &notice->node);
+}
+
 void tk_log(struct tk_core *core, ticketing_log_level level, const char *format, ...)
 {
     char text[1200];
@@ -57,11 +65,10 @@ void tk_log(struct tk_core *core, ticketing_log_level level, const char *format,
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    struct tk_notice *notice = tk_allocate(sizeof *notice);
-    notice->level = level;
-    notice->text = tk_copy_text(text);
-    tk_list_append(&core->notices, &notice->node);
+    add_log_line(core, level, text);
 }
+
+void tk_warn_always(struct tk_core *core, const char *text) { add_log_line(core, TICKETING_LOG_WARNING, text); }
 
 void tk_notify(struct tk_core *core, ticketing_event event, struct tk_keys *keys)
 {

@@ -66,6 +66,7 @@ bool tk_parse_address(const char *text, size_t size, uint16_t default_port, stru
 /* The core's validated settings. */
 struct tk_settings {
     struct tk_target target;
+    bool uses_default_url; /* neither the program nor TICKETING_URL gave one */
     uint64_t client_id;
     bool has_random_id; /* the library chose `client_id`, so the first greeting may still change it */
     uint8_t seed[TK_SEED_BYTES];

@@ -76,6 +76,8 @@ void tk_on_release_reply(struct tk_request *request, bool released, int64_t now_
     if (ticket->reason == TICKETING_LOST_NO_REASON)
         ticket->reason = TICKETING_LOST_NOT_HELD;
     ticketing_error error = tk_lost_error(ticket);
+    if (ticket->is_freed && ticket->state == TK_RELEASING)
+        tk_warn_always(ticket->core, error.text);
     tk_complete_release(request, &error, now_ns);
 }
 

@@ -1,0 +1,93 @@
+// REQ-SCOPE-DESTRUCTOR: tests that freeing a lost ticket, which can't fail, is not silent.
+#include "server.hpp"
+
+#include <algorithm>
+#include <csignal>
+#include <unistd.h>
+
+static Ticket lost_ticket(Client &client)
+{
+    Ticket ticket = acquire_briefly(client, "k");
+    CHECK(ticket.wait_lost(patience()));
+    return ticket;
+}
+
+static bool is_one_loss(const std::string &text)
+{
+    return text.rfind("ticketing: the ticket for \"k\" with token ", 0) == 0 && text.find(" is lost (") != text.npos &&
+           std::count(text.begin(), text.end(), '\n') == 1 && text.back() == '\n';
+}
+
+TEST(a_destructor_writes_a_loss_to_standard_error)
+{
+    Client client(shared().url(), shared().patient_options());
+    CHECK(is_one_loss(standard_error_of([&] { lost_ticket(client); })));
+}
+
+TEST(a_block_that_throws_writes_its_loss_to_standard_error)
+{
+    Client client(shared().url(), shared().patient_options());
+    auto fail = [&](Ticket &ticket) {
+        Client(shared().url()).adopt(reference_to(ticket)).release();
+        drop_connection(client);
+        CHECK(ticket.wait_lost(patience()));
+        throw ticketing::Error(TICKETING_HELD, "the body's own");
+    };
+    auto block = [&] { CHECK(status_of([&] { client.with_ticket("k", fail); }) == TICKETING_HELD); };
+    CHECK(is_one_loss(standard_error_of(block)));
+}
+
+// The destructor doesn't wait for the reply, which the client reads during a later call.
+TEST(a_loss_that_only_the_destructors_release_finds_is_reported)
+{
+    for (bool has_logger : {false, true}) {
+        std::string logged;
+        ticketing::Options options = shared().patient_options();
+        if (has_logger)
+            options.on_log = [&](ticketing_log_level level, const char *line) {
+                logged += level == TICKETING_LOG_WARNING ? "ticketing: " + std::string(line) + "\n" : "";
+            };
+        Client client(shared().url(), options);
+        std::optional<Ticket> ticket = client.acquire("k", fixed_lease(1h));
+        Client(shared().url()).adopt(reference_to(*ticket)).release();
+        std::string written = standard_error_of([&] {
+            ticket.reset();
+            client.ping();
+        });
+        CHECK(is_one_loss(has_logger ? logged : written) && (has_logger ? written : logged).empty());
+    }
+}
+
+TEST(nothing_is_written_without_a_loss_or_if_the_program_has_been_told)
+{
+    int warnings = 0;
+    ticketing::Options logging = shared().patient_options();
+    logging.on_log = [&](ticketing_log_level level, const char *) { warnings += level == TICKETING_LOG_WARNING; };
+    Client client(shared().url(), shared().patient_options()), logged(shared().url(), logging);
+    std::string written = standard_error_of([&] {
+        lost_ticket(logged);
+        Ticket released = lost_ticket(client);
+        status_of([&] { released.release(); });
+        std::optional<Ticket> held = client.acquire("held");
+        held.reset();
+        Ticket outlives_its_client = client.acquire("closed");
+        client.close();
+    });
+    CHECK(written.empty() && warnings == 1);
+}
+
+TEST(a_closed_standard_error_raises_no_sigpipe)
+{
+    const std::string url = shared().url();
+    in_a_child([&] {
+        Client client(url);
+        std::optional<Ticket> ticket = lost_ticket(client);
+        int ends[2];
+        CHECK(pipe(ends) == 0 && dup2(ends[1], STDERR_FILENO) >= 0 && close(ends[0]) == 0);
+        std::signal(SIGPIPE, SIG_DFL);
+        ticket.reset();
+        sigset_t blocked;
+        pthread_sigmask(SIG_BLOCK, nullptr, &blocked);
+        CHECK(!sigismember(&blocked, SIGPIPE));
+    });
+}
