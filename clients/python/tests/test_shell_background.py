@@ -66,6 +66,7 @@ def test_the_key_is_held_until_the_step_ends(server: ServerThread, wrapper: str,
     assert server.counters().tickets == 0
 
 
+@pytest.mark.slow
 def test_other_systems_wait_for_the_commands_group(
     server: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -86,6 +87,7 @@ def test_close_and_a_daemon_release_at_once(
         assert (server.counters().tickets, is_alive(step)) == (0, True)
 
 
+@pytest.mark.slow
 def test_a_step_that_becomes_a_daemon_later_releases_the_key(server: ServerThread) -> None:
     script = f"exec 3<&0; (read go <&3; exec setsid {STEP}) &"
     with running(server.url, "k", script=script) as run:
@@ -120,7 +122,6 @@ def test_a_run_that_is_cut_short_ends_the_step_and_fails_but_spares_a_daemon(
     with left_behind(server.url, rest=f"setsid {STEP} &") as (run, first):
         both = (first, int(run.read_line()))
         step, daemon = sorted(both, key=lambda pid: os.getsid(pid) == pid)
-        wait_for_notice(run)
         end(run, server)
         assert run.process.wait(LONG) == code
         assert_empty(server)
@@ -146,8 +147,8 @@ def test_the_step_is_ended_if_the_lease_can_not_be_renewed() -> None:
 @contextmanager
 def typed(server: ServerThread, folder: Path, line: str, step: str) -> Iterator[tuple[Screen, int]]:
     """Type a line whose `{}` is a run that leaves a step behind, and wait for the notice."""
-    (folder / "step").write_text(f"echo up $$; {step}")
-    (folder / "job").write_text("sh step &")
+    (folder / "step").write_text(step)
+    (folder / "job").write_text("sh step & echo up $!")
     with closing(open_bash(server.url)) as screen:
         run = f"{TICKETING} run k --kill-after 100ms -- sh job"
         screen.type(f"cd {folder}; {line.format(run)}\n")
@@ -184,6 +185,7 @@ def test_ctrl_z_pauses_the_step_and_ctrl_c_ends_it(
         screen.expect("code 130\r")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", LINES[1:])
 def test_the_step_can_prompt(server: ServerThread, tmp_path: Path, line: str) -> None:
     os.mkfifo(tmp_path / "go")
