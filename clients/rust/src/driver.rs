@@ -18,6 +18,7 @@ use crate::events::EventQueue;
 use crate::pump::Pump;
 use crate::testing::FakeServer;
 use crate::transport::{connection_error, describe_io_error, Transport};
+use crate::warnings::{has_subscriber, write_to_stderr};
 use exit::RuntimeGuard;
 use std::collections::BTreeMap;
 use std::future::{poll_fn, Future};
@@ -279,6 +280,13 @@ impl Driver {
                     }
                 }
                 Effect::Log(level, text) => after.log.push((level, text)),
+                Effect::LossAfterDrop(text) => {
+                    // A program that waits for this release may exit as soon as the lock is free.
+                    if !has_subscriber() {
+                        write_to_stderr(&text);
+                    }
+                    after.log.push((Level::WARN, text));
+                }
                 Effect::Connect { serial, attempt } => {
                     inner.timer.armed_ns = NEVER; // The timer sleeps less during an attempt.
                     if attempt.name_to_resolve().is_some() {

@@ -21,6 +21,7 @@ mod ticket;
 #[cfg(feature = "tls-no-provider")]
 mod tls;
 mod transport;
+mod warnings;
 #[doc(hidden)]
 #[allow(missing_docs)]
 pub mod wire;

@@ -21,7 +21,11 @@ use std::collections::HashMap;
 use std::future::IntoFuture;
 use std::sync::Arc;
 
+/// How long every lease lasts at least, because a fake has no timer to renew one.
 const LEASE_MS: u32 = 86_400_000;
+
+/// As large as a real token, so that a type that is too narrow fails in tests.
+const FIRST_TOKEN: u64 = 1_800_000_000_000_000_001;
 
 /// Creates a fake ticket for tests that mock the client. It needs no client or server.
 ///
@@ -55,7 +59,8 @@ pub fn fake_ticket<K: Into<Vec<u8>>>(
 ///
 /// Locks are local to each fake, and acquire calls never wait. A call that would have to wait
 /// fails immediately, with [`Kind::Held`] if the wait timeout is 0 and [`Kind::Timeout`] otherwise.
-/// Tokens start at 1, every lease lasts at least a day, and the client's name is `fake`.
+/// Tokens start at 1800000000000000001, as large as real ones, and the client's name is `fake`. A
+/// ticket reports the lease that its call asked for, but lasts at least a day.
 #[derive(Clone, Debug)]
 pub struct FakeClient {
     client: Client,
@@ -65,7 +70,7 @@ impl FakeClient {
     /// Creates a fake client with no keys held.
     #[must_use]
     pub fn new() -> Self {
-        Self::starting_at(1)
+        Self::starting_at(FIRST_TOKEN)
     }
 
     fn starting_at(next_token: u64) -> Self {
@@ -77,6 +82,7 @@ impl FakeClient {
         };
         let settings = Settings {
             endpoints: Vec::new(),
+            is_url_unset: false,
             client_id: 0,
             has_random_id: false,
             seed: [0; 16],
@@ -162,10 +168,9 @@ impl FakeServer {
     }
 
     fn answer(&mut self, core: &mut Core, handle: RequestKey, now_ns: i64) {
-        // Enforce a minimum lease, because the fake client has no timer to renew leases.
-        core.requests[handle].lease_ms = core.requests[handle].lease_ms.max(LEASE_MS);
         let request = &core.requests[handle];
-        let ends_ns = now_ns + i64::from(request.lease_ms) * NS_PER_MS;
+        let lasts_ms = request.lease_ms.max(LEASE_MS);
+        let ends_ns = now_ns + i64::from(lasts_ms) * NS_PER_MS;
         match (request.op, request.ticket) {
             _ if request.is_acquire() && !self.has_room_for(request) => {
                 let kind = if request.wait_ms == WAIT_MS_TRY {
@@ -187,7 +192,9 @@ impl FakeServer {
                 for key in request.keys.iter() {
                     self.holders.entry(key.clone()).or_default().push(holder);
                 }
-                core.granted(handle, holder.token, 0, now_ns);
+                // Unlike a grant, an adoption can last longer than the request's lease.
+                core.requests[handle].token = holder.token;
+                core.adopted(handle, lasts_ms, now_ns);
                 self.next_token = self.next_token.wrapping_add(1);
             }
             (OP_RELEASE, Some(ticket)) => {
@@ -196,7 +203,7 @@ impl FakeServer {
             }
             (OP_EXTEND, Some(ticket)) => {
                 self.extend(core.tickets[ticket].token, ends_ns);
-                core.on_extended(handle, request.lease_ms, now_ns);
+                core.on_extended(handle, lasts_ms, now_ns);
             }
             (OP_EXTEND, None)
                 if self
@@ -205,7 +212,7 @@ impl FakeServer {
                     .any(|held| held.token == request.token) =>
             {
                 self.extend(request.token, ends_ns);
-                core.adopted(handle, request.lease_ms, now_ns);
+                core.adopted(handle, lasts_ms, now_ns);
             }
             (OP_EXTEND, None) => core.fail(
                 handle,

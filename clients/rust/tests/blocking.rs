@@ -58,6 +58,14 @@ fn threads_acquire_a_key_in_turn() {
     assert_eq!(client.ping().unwrap_err().kind(), Kind::Closed);
 }
 
+#[test]
+fn a_lazy_client_refuses_connect_for() {
+    let builder = Builder::new().url("ticketing://unused").connect_for(MINUTE);
+    let error = builder.connect_lazy_blocking().unwrap_err();
+    assert_eq!(error.kind(), Kind::InvalidArgument);
+    assert!(error.to_string().contains("connect_for"), "{error}");
+}
+
 /// REQ-CONNECT-LAZY
 #[test]
 fn a_lazy_client_connects_on_first_use() {

@@ -26,8 +26,25 @@ fn a_key_is_held_until_it_is_released() -> Result<()> {
     assert_eq!(error.kind(), Kind::Timeout);
     assert!(error.ended_by_server());
     drop(ticket);
-    assert_eq!(client.acquire("b").wait()?.token(), 2);
+    assert_eq!(
+        client.acquire("b").wait()?.token(),
+        1_800_000_000_000_000_002
+    );
     client.close();
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_ticket_reports_the_lease_of_its_call() -> Result<()> {
+    let _watchdog = Watchdog::start();
+    let client = FakeClient::new().client();
+    assert_eq!(client.acquire("a").await?.lease(), Duration::from_secs(30));
+    let lease = Duration::from_millis(1);
+    let ticket = client.acquire("a").lease(lease).await?;
+    assert_eq!(ticket.lease(), lease);
+    let adopted = client.adopt(ticket.hand_over()?).lease(2 * lease).await?;
+    assert_eq!(adopted.lease(), 2 * lease);
+    assert!(adopted.remaining() > Duration::from_secs(3600));
     Ok(())
 }
 
@@ -51,7 +68,7 @@ async fn a_key_stays_held_during_a_hand_over() -> Result<()> {
     let reference = client.acquire("k").await?.hand_over()?;
     assert!(client.try_acquire("k").await?.is_none());
     let adopted = client.adopt(&reference).await?;
-    assert_eq!(adopted.token(), 1);
+    assert_eq!(adopted.token(), 1_800_000_000_000_000_001);
     adopted.release().await?;
     assert_eq!(
         client.adopt(reference).await.unwrap_err().kind(),

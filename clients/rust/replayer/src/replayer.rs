@@ -162,9 +162,11 @@ impl Replayer {
                 format!("event lost {token} {reason}")
             }
             Effect::Notify(event) => format!("event {}", event.kind()),
-            Effect::Disconnect { .. } | Effect::Lost(..) | Effect::Log(..) | Effect::Closed => {
-                return None
-            }
+            Effect::Disconnect { .. }
+            | Effect::Lost(..)
+            | Effect::Log(..)
+            | Effect::LossAfterDrop(_)
+            | Effect::Closed => return None,
         })
     }
 

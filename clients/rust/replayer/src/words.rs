@@ -49,6 +49,7 @@ pub(crate) fn settings(words: &[&str]) -> Settings {
     };
     Settings {
         endpoints: hosts.split(',').map(endpoint).collect(),
+        is_url_unset: false,
         client_id: 42,
         has_random_id: false,
         seed: [b'x'; 16],

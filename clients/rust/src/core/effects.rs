@@ -137,6 +137,8 @@ pub(crate) enum Effect {
     Notify(Event),
     /// Write a line to the log.
     Log(Level, String),
+    /// Warn of a loss that the release of a dropped ticket has found. No caller can be told.
+    LossAfterDrop(String),
     /// The client has shut down. Free its timers, tasks and sockets.
     Closed,
 }

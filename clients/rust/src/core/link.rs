@@ -124,6 +124,17 @@ impl Link {
         }
     }
 
+    /// Says why the round has failed. If no server has ever served the client, a missing URL may be
+    /// the cause.
+    pub(super) fn round_error(&self, settings: &Settings) -> Error {
+        let hint = if settings.is_url_unset && self.served_secret.is_none() {
+            "; TICKETING_URL is unset, so the client tried the default address"
+        } else {
+            ""
+        };
+        self.rounds.result(hint)
+    }
+
     pub(super) fn is_ready(&self) -> bool {
         self.state == LinkState::Ready
     }
@@ -539,7 +550,7 @@ impl LinkContext<'_> {
     }
 
     fn end_round(&mut self, now_ns: i64) -> LinkEvent<'static> {
-        let error = self.link.rounds.result();
+        let error = self.link.round_error(self.settings);
         if error.kind() == Kind::Auth {
             self.link.state = LinkState::BackingOff; // The cancels that are queued now must not begin a round.
         } else {

@@ -12,8 +12,8 @@
 //! - Answer each `LookUp` effect exactly once, even after its attempt has ended. Until then, the
 //!   core asks for no other look-up of that name.
 //! - If the timer is late, call `stalled` first, and let the socket be read before `on_time`.
-//! - Call `abandon` when a call's future is dropped, `drop_ticket` when a `Ticket` is dropped, and
-//!   `unref_ticket` when the last handle to a ticket is gone.
+//! - Call `abandon` when a call's future is dropped, `drop_ticket` and `loss_at_drop` when a
+//!   `Ticket` is dropped, and `unref_ticket` when the last handle to a ticket is gone.
 //!
 //! # Requests
 //!
@@ -106,6 +106,8 @@ pub(crate) use calls::Command;
 /// The core's configuration. All values have already been validated.
 pub(crate) struct Settings {
     pub(crate) endpoints: Vec<Endpoint>,
+    /// Whether `endpoints` is the default address.
+    pub(crate) is_url_unset: bool,
     pub(crate) client_id: u64,
     /// Whether the library chose `client_id`.
     pub(crate) has_random_id: bool,

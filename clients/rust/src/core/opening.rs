@@ -22,11 +22,11 @@ impl Core {
         let Some(opening) = self.opening.take() else {
             return;
         };
-        let rounds = &self.link.rounds;
+        let has_failures = self.link.rounds.has_failures();
         if let Some(error) = self
             .round_failure
             .clone()
-            .or_else(|| rounds.has_failures().then(|| rounds.result()))
+            .or_else(|| has_failures.then(|| self.link.round_error(&self.settings)))
         {
             self.log(Level::WARN, format!("connecting was cancelled: {error}"));
         }

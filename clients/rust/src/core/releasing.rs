@@ -1,7 +1,7 @@
 //! Releases tickets.
 
 use super::arguments::quoted;
-use super::effects::{Call, Value};
+use super::effects::{Call, Effect, Value};
 use super::ending::duration;
 use super::requests::{Request, RequestKey, NS_PER_MS};
 use super::tickets::{Release, State, TicketKey};
@@ -11,6 +11,10 @@ use crate::events::Event;
 use crate::wire::constants_gen::{CLIENT_RELEASE_BOUND_MS_MIN, OP_RELEASE};
 use crate::wire::requests as frames;
 use tracing::Level;
+
+fn dropped_text(loss: &Error) -> String {
+    format!("{loss}; the program dropped it without a release")
+}
 
 impl Core {
     /// Releases a ticket. Repeated calls get the same result as the first.
@@ -36,6 +40,22 @@ impl Core {
             (Release::NotRequested, _) => Ok(()),
         };
         self.settle_call(call, outcome);
+    }
+
+    /// Returns a warning if a ticket that the program has just dropped is lost. If only its release
+    /// finds a loss, an effect follows.
+    pub(crate) fn loss_at_drop(&mut self, key: TicketKey, now_ns: i64) -> Option<String> {
+        let ticket = &mut self.tickets[key];
+        ticket.is_dropped = ticket.loss.is_none();
+        let loss = ticket.loss.as_ref()?;
+        let warning = dropped_text(loss);
+        if loss.lost_reason() == Some(LostReason::Closed) {
+            if now_ns < ticket.expires_ns {
+                return None; // It is normal to close a client just before its tickets are dropped.
+            }
+            self.log(Level::WARN, &warning); // The close logged nothing.
+        }
+        Some(warning)
     }
 
     fn send_release(&mut self, key: TicketKey, now_ns: i64) {
@@ -90,6 +110,10 @@ impl Core {
         let Some(ticket) = request.ticket else { return };
         let not_held = self.loss(ticket, LostReason::NotHeld, None);
         let error = self.tickets[ticket].loss.get_or_insert(not_held).clone();
+        if self.tickets[ticket].is_dropped {
+            self.effects
+                .push(Effect::LossAfterDrop(dropped_text(&error)));
+        }
         self.complete_release(key, Some(error), now_ns);
     }
 

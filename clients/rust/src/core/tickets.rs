@@ -87,6 +87,8 @@ pub(crate) struct Held {
     /// Set if the client has shut down, or if the server has reported that the ticket no longer
     /// exists. In either case, no more requests are sent for the ticket.
     pub(super) is_gone_on_server: bool,
+    /// Set if the program has dropped the ticket while no loss was known.
+    pub(super) is_dropped: bool,
     pub(super) release: Release,
     pub(super) release_error: Option<Error>,
     pub(super) waiting_for_loss: Arc<LossCell>,
@@ -197,6 +199,7 @@ impl Core {
             deferred: VecDeque::new(),
             refusal_logged: false,
             is_gone_on_server: false,
+            is_dropped: false,
             release: Release::NotRequested,
             release_error: None,
             waiting_for_loss: Arc::default(),

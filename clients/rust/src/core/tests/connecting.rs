@@ -437,3 +437,29 @@ fn an_unset_secret_is_reported_as_unset() {
         .expect("a failure");
     assert!(error.to_string().contains("no secret is set"), "{error}");
 }
+
+/// REQ-URL-UNSET
+#[test]
+fn a_failure_at_the_default_address_says_that_the_url_is_unset() {
+    const HINT: &str = "; TICKETING_URL is unset, so the client tried the default address";
+    let without_url = |mut rig: Rig| {
+        rig.core.settings.is_url_unset = true;
+        rig
+    };
+    for fail in [Rig::lose_connection, Rig::refuse_secret] {
+        let mut rig = without_url(Rig::new(vec![host("a")]));
+        fail(&mut rig);
+        let error = rig.failed_open();
+        assert!(error.text().ends_with(HINT), "{error}");
+    }
+    let mut lazy = Rig::new(vec![host("a")]);
+    lazy.core.opening = None;
+    for (rig, has_hint) in [(lazy, true), (Rig::ready(), false)] {
+        let mut rig = without_url(rig);
+        rig.lose_connection();
+        let call = rig.inspect("k");
+        rig.pass(10_000);
+        let error = rig.failed(&call);
+        assert_eq!(error.text().contains(HINT), has_hint, "{error}");
+    }
+}

@@ -80,6 +80,7 @@ impl Rig {
     fn new(endpoints: Vec<Endpoint>) -> Self {
         let settings = Settings {
             endpoints,
+            is_url_unset: false,
             client_id: 42,
             has_random_id: false,
             seed: *b"0123456789abcdef",
@@ -146,7 +147,7 @@ impl Rig {
                 Effect::Send { data, .. } => self.scout_hellos.push(describe_request(&data)),
                 Effect::Lost(..) | Effect::LookUp { .. } => {}
                 Effect::Notify(event) => self.events.push(event.kind()),
-                Effect::Log(_, text) => self.logs.push(text),
+                Effect::Log(_, text) | Effect::LossAfterDrop(text) => self.logs.push(text),
                 Effect::Closed => self.closed = true,
             }
         }
