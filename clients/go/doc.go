@@ -7,7 +7,7 @@
 //		return err
 //	}
 //	defer client.Close()
-//	err = client.WithTicket(ctx, "orders/42", func(ctx context.Context, t *ticketing.Ticket) error {
+//	return client.WithTicket(ctx, "orders/42", func(ctx context.Context, t *ticketing.Ticket) error {
 //		return charge(ctx, t.Token())
 //	})
 //

@@ -4,5 +4,6 @@ package ticketing
 
 import "net"
 
-// isReadable returns false on platforms where a peek at the socket could block.
+// isReadable returns false on platforms where a peek at the socket could block. There, a release
+// may be written to a connection that ended while the program was stopped, which can hide a loss.
 func isReadable(net.Conn) bool { return false }
