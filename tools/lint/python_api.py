@@ -13,6 +13,8 @@ import griffe
 from tools.release.accepted_breaks import BREAK_PREFIX, EXIT_BREAKS
 
 Member = griffe.Object | griffe.Alias
+NO_CONSTANTS = ("__version__", "__slots__", "__exit__")
+"""Attributes that look public, but whose values no program relies on."""
 
 
 def breakages(
@@ -69,7 +71,7 @@ def _base_is_still_inherited(found: griffe.Breakage) -> bool:
 def _changed_values(old: Member, new: Member) -> Iterator[str]:
     """Yield the public constants of a module or class whose text differs. Griffe skips them."""
     for name, before in old.members.items():
-        if not before.is_public or name == "__version__" or name not in new.all_members:
+        if not before.is_public or name in NO_CONSTANTS or name not in new.all_members:
             continue
         after = new.all_members[name]
         if before.is_class:
