@@ -1,7 +1,6 @@
 using System;
 using System.Collections.Concurrent;
 using System.Diagnostics;
-using System.IO;
 using System.Linq;
 using System.Net;
 using System.Threading;
@@ -132,24 +131,6 @@ namespace Ticketing.Tests
                 }, null, source.Token));
                 Assert.Equal(ErrorKind.Lost, lost.Kind);
             }
-        }
-
-        [Fact]
-        public void AWarningIsPrintedByDefault()
-        {
-            var (before, printed) = (Console.Error, new StringWriter());
-            Console.SetError(printed);
-            Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
-            try
-            {
-                new TicketingClient("ticketing://192.0.2.1").Dispose(); // It doesn't connect.
-            }
-            finally
-            {
-                Console.SetError(before);
-                ClearVariables();
-            }
-            Assert.Contains("Ticketing: TICKETING_KEY_PREFIX is", printed.ToString());
         }
 
         // REQ-BOUND-QUEUED REQ-SCOPE-LEAVE

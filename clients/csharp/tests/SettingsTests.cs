@@ -15,6 +15,8 @@ namespace Ticketing.Tests
     {
         private readonly string file = Path.GetTempFileName();
 
+        public SettingsTests() => TestServer.ClearVariables();
+
         public void Dispose()
         {
             File.Delete(file);
@@ -73,6 +75,23 @@ namespace Ticketing.Tests
             var warning = $"Warning TICKETING_KEY_PREFIX is \"{variable}\", but this client's key prefix is \"{prefix}\"; " +
                           "the client doesn't read that variable, so pass its value as KeyPrefix";
             Assert.Equal(warns ? warning : "", string.Join("\n", lines));
+        }
+
+        [Fact]
+        public void AWarningIsPrintedByDefault()
+        {
+            Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
+            var (before, printed) = (Console.Error, new StringWriter());
+            Console.SetError(printed);
+            try
+            {
+                new TicketingClient("ticketing://192.0.2.1").Dispose(); // It doesn't connect.
+            }
+            finally
+            {
+                Console.SetError(before);
+            }
+            Assert.Contains("Ticketing: TICKETING_KEY_PREFIX is", printed.ToString());
         }
 
         [Fact]
