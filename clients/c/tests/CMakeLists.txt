@@ -47,6 +47,7 @@ file(READ ../README.md readme)
 string(REGEX MATCH "```cpp\n([^`]*try_acquire[^`]*)```" block "${readme}")
 file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
 
+string(REGEX MATCH thread thread_sanitizer "${TICKETING_SANITIZE}")
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
                            sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp
                            renewal_test.cpp keeper_test.cpp losses_test.cpp)
@@ -57,6 +58,7 @@ add_dependencies(server_test event_loop plugin plugin_host)
 target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>"
                                                PLUGIN="$<TARGET_FILE:plugin>" PLUGIN_HOST="$<TARGET_FILE:plugin_host>"
                                                IS_SHARED=$<BOOL:${BUILD_SHARED_LIBS}>
+                                               HAS_THREAD_SANITIZER=$<BOOL:${thread_sanitizer}>
                                                LAUNCHER="${PROJECT_SOURCE_DIR}/../test-server.sh")
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
@@ -66,5 +68,3 @@ foreach(group server_test host_test cancel_test network_test settings_test shari
 endforeach()
 add_test(NAME slow COMMAND server_test slow)
 add_test(NAME slow_keeper_test COMMAND server_test keeper_test.cpp)
-# A forked child starts a thread of its own, which ThreadSanitizer refuses by default.
-set_tests_properties(slow_keeper_test PROPERTIES ENVIRONMENT TSAN_OPTIONS=die_after_fork=0)

@@ -113,8 +113,10 @@ TEST(parent_and_children_renew_their_own_tickets_over_tls)
         sleep_for(30ms);
         in_a_child([&] {
             CHECK(status_of([&] { parents.release(); }) == TICKETING_CLOSED);
-            Ticket own = client.acquire("child", renewed_lease(short_lease()));
-            if (round == 0)
+            AcquireOptions options = renewed_lease(short_lease());
+            options.auto_extend = !HAS_THREAD_SANITIZER; // It allows no new thread in the child of several threads.
+            Ticket own = client.acquire("child", options);
+            if (round == 0 && *options.auto_extend)
                 sleep_for(short_lease() * 6 / 5);
             own.release();
             client.close();

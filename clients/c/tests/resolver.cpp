@@ -3,7 +3,10 @@
 #include <arpa/inet.h>
 #include <utility>
 
-extern "C" int getaddrinfo(const char *name, const char *, const addrinfo *, addrinfo **found)
+// The shared library finds these functions only if the program exports them.
+#define EXPORTED extern "C" __attribute__((visibility("default")))
+
+EXPORTED int getaddrinfo(const char *name, const char *, const addrinfo *, addrinfo **found)
 {
     if (while_resolving)
         while_resolving(name);
@@ -18,7 +21,7 @@ extern "C" int getaddrinfo(const char *name, const char *, const addrinfo *, add
     return addresses.empty() ? status_without_addresses : 0;
 }
 
-extern "C" void freeaddrinfo(addrinfo *first) noexcept
+EXPORTED void freeaddrinfo(addrinfo *first) noexcept
 {
     while (first) {
         delete reinterpret_cast<sockaddr_in *>(first->ai_addr);

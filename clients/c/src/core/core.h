@@ -86,6 +86,7 @@ struct tk_notice {
     char *text, *address;
 };
 
+/* Prepares a call whose memory is all zeros. */
 void tk_call_init(struct tk_call *call);
 /*
  * Completes a call. A NULL `error` indicates success. `call` may be NULL if no caller is waiting.

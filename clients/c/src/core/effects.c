@@ -21,11 +21,7 @@ ticketing_error tk_error(ticketing_status status, const char *format, ...)
     return error;
 }
 
-void tk_call_init(struct tk_call *call)
-{
-    memset(call, 0, sizeof *call);
-    tk_list_init(&call->node);
-}
+void tk_call_init(struct tk_call *call) { tk_list_init(&call->node); }
 
 void tk_call_complete(struct tk_core *core, struct tk_call *call, struct tk_ticket *ticket,
                       const ticketing_error *error)
