@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
@@ -119,6 +120,18 @@ def test_looking_at_a_tickets_exit_method_releases_nothing(server: ServerThread)
         client.ping()
         with ticket:
             assert hasattr(ticket, "__exit__")
+            client.ping()
+            assert client.try_acquire("k") is None
+        assert_empty(server)
+
+
+def test_a_type_check_does_not_end_the_block_of_an_exit_stack(server: ServerThread) -> None:
+    """`isinstance` looks up `__exit__` on the ticket, and `ExitStack` doesn't."""
+    with ticketing.sync.connect(server.url) as client:
+        ticket = client.acquire("k")
+        assert hasattr(ticket, "__exit__")
+        with ExitStack() as stack:
+            stack.enter_context(ticket)
             client.ping()
             assert client.try_acquire("k") is None
         assert_empty(server)
