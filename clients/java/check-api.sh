@@ -18,7 +18,13 @@ before=$(paste -s -d ';' "$old/target/jars")
 now=$(paste -s -d ';' target/jars)
 
 # The module doesn't export core and wire. Classes such as Outer$name$1 are Kotlin's lambdas.
-java -jar "$old"/japicmp-*.jar --old "$before" --new "$now" \
+if java -jar "$old"/japicmp-*.jar --old "$before" --new "$now" \
     --exclude 'io.github.ticketingproject.core;io.github.ticketingproject.wire;io.github.ticketingproject.kotlin.*$*' \
     --ignore-missing-classes --only-incompatible \
-    --error-on-binary-incompatibility --error-on-source-incompatibility
+    --error-on-binary-incompatibility --error-on-source-incompatibility 2>target/api-errors; then
+    exit 0
+fi
+cat target/api-errors >&2
+# The error lists the breaks on one line. Each ends with its kind, such as `:METHOD_REMOVED`.
+sed -n 's/^E: There is at least one incompatibility: //p' target/api-errors | grep -oE '[^,][^:]*:[A-Z_]+' | sed 's/^/break: /'
+exit 3

@@ -42,7 +42,7 @@ def compare(package: str, command: Sequence[str]) -> int:
     """Run a comparison, print its output and the objections, and return the exit code."""
     result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     print(result.stdout, end="")
-    lines = result.stdout.splitlines()
+    lines = [line.strip() for line in result.stdout.splitlines()]
     found = [line.removeprefix(BREAK_PREFIX) for line in lines if line.startswith(BREAK_PREFIX)]
     if result.returncode and not (result.returncode == EXIT_BREAKS and found):
         return result.returncode
