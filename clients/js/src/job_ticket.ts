@@ -80,6 +80,7 @@ export class JobTicket implements TicketLike {
   }
 
   async release(options?: SignalOptions): Promise<void> {
+    this.stopTiming();
     await this.#ticket.release(options);
   }
 
@@ -91,10 +92,12 @@ export class JobTicket implements TicketLike {
   }
 
   handOver(): string {
+    this.stopTiming();
     return this.#ticket.handOver();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.stopTiming();
     await this.#ticket[Symbol.asyncDispose]();
   }
 

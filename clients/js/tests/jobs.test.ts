@@ -211,6 +211,18 @@ test("a job that has ended is never overdue", async (t) => {
   assert.equal(ticket.signal.aborted, false);
 });
 
+for (const way of ["release", "handOver", Symbol.asyncDispose] as const) {
+  test(`a job that has given its key up with ${String(way)} is never overdue`, async (t) => {
+    const { jobs, isHeldAfter } = rig(t);
+    const { ticket, ran, end } = await startJob(jobs);
+    await ticket[way]();
+    await isHeldAfter(LEASE.leaseMs);
+    assert.equal(ticket.signal.aborted, false);
+    end();
+    assert.equal(await ran, true);
+  });
+}
+
 test("close waits for a job that hangs only until its time is up", async (t) => {
   const { jobs, isHeldAfter } = rig(t);
   await startJob(jobs);
