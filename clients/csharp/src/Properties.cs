@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
 
 [assembly: InternalsVisibleTo("Ticketing.Adapter")]
+[assembly: InternalsVisibleTo("Ticketing.AspNetCore")]
 [assembly: InternalsVisibleTo("Ticketing.Tests")]

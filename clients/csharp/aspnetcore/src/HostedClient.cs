@@ -64,7 +64,11 @@ internal sealed class HostedClient(ITicketingClient client, Telemetry telemetry)
                 throw new TicketingException(ErrorKind.Connection, $"no answer from a server: {refusal.Message}",
                                              refusal.InnerException);
             }
-            throw;
+            if (refusal.EndedByServer)
+                throw;
+            // The wait ended without an answer, but a server has since said that the keys are held.
+            throw new TicketingException(refusal.Kind, $"the wait for {Core.Arguments.Quoted(keys)} ended without a grant",
+                                         reason: null, refusal, endedByServer: true);
         }
     });
 

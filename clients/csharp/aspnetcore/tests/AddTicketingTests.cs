@@ -188,6 +188,15 @@ public class AddTicketingTests
     }
 
     [Fact]
+    public async Task AHeldKeyIsReportedAsHeldIfTheWaitEndsWhileConnecting()
+    {
+        await using var holder = await TestServer.Shared.ConnectAsync();
+        await using var ticket = await holder.AcquireAsync("held-before");
+        await using var app = new App([$"Url={TestServer.Shared.Url}"]);
+        Assert.Null(await app.Client.TryAcquireAsync("held-before", TimeSpan.FromMilliseconds(1)));
+    }
+
+    [Fact]
     public async Task CallsAreMeasuredAndTraced()
     {
         var seen = new ConcurrentQueue<string>();
