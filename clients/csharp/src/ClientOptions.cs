@@ -59,7 +59,7 @@ namespace Ticketing
         public byte[]? Fingerprint { get; set; }
 
         /// <summary>How long <see cref="TicketingClient.ConnectAsync"/> keeps trying. By default, each
-        /// endpoint is tried once.</summary>
+        /// endpoint is tried once. The client's constructor refuses this option.</summary>
         public TimeSpan ConnectFor { get; set; }
 
         /// <summary>The reply timeout for try-acquire, extend, release, adopt, inspect and ping calls.

@@ -23,10 +23,10 @@ namespace Ticketing
         /// <summary>Creates a client that connects on first use, so the server needn't be running
         /// yet.</summary>
         /// <param name="url">The same as for <see cref="ConnectAsync"/>.</param>
-        /// <param name="options">The client's settings.</param>
+        /// <param name="options">The client's settings, without <see cref="ClientOptions.ConnectFor"/>.</param>
         /// <exception cref="TicketingException"><see cref="ErrorKind.InvalidArgument"/>.</exception>
         public TicketingClient(string? url = null, ClientOptions? options = null)
-            : this(Configuration.Driver(url, options ?? new ClientOptions()))
+            : this(LazyDriver(url, options ?? new ClientOptions()))
         {
         }
 
@@ -53,7 +53,7 @@ namespace Ticketing
             try
             {
                 cancellationToken.ThrowIfCancellationRequested();
-                var client = new TicketingClient(url, options);
+                var client = new TicketingClient(Configuration.Driver(url, options ?? new ClientOptions()));
                 var opened = new TaskCompletionSource<TicketingClient>(TaskCreationOptions.RunContinuationsAsynchronously);
                 // The pool won't do, because all of its threads may be blocked on this task.
                 Threads.Start("open", () =>
@@ -162,6 +162,13 @@ namespace Ticketing
             {
                 return Call.FailedAsync<Ticket?>(problem);
             }
+        }
+
+        private static ClientDriver LazyDriver(string? url, ClientOptions options)
+        {
+            if (options.ConnectFor != TimeSpan.Zero)
+                throw Failure.Invalid("remove ConnectFor, because the client connects on first use");
+            return Configuration.Driver(url, options);
         }
 
         private static Terms TryTerms(AcquireOptions? options) =>

@@ -95,6 +95,15 @@ namespace Ticketing.Tests
         }
 
         [Fact]
+        public void ALazyClientRefusesConnectFor()
+        {
+            var options = new ClientOptions { ConnectFor = TimeSpan.FromSeconds(5) };
+            var problem = Assert.Throws<TicketingException>(() => new TicketingClient("ticketing+unix:///unused", options));
+            Assert.Equal(ErrorKind.InvalidArgument, problem.Kind);
+            Assert.Contains("remove ConnectFor", problem.Message);
+        }
+
+        [Fact]
         public async Task TimeoutsMayBeInfinite()
         {
             var never = Timeout.InfiniteTimeSpan;
