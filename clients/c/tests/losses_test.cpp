@@ -91,3 +91,17 @@ TEST(a_closed_standard_error_raises_no_sigpipe)
         CHECK(!sigismember(&blocked, SIGPIPE));
     });
 }
+
+TEST(a_daemon_without_standard_error_keeps_the_loss_out_of_its_connection)
+{
+    const std::string url = shared().url();
+    in_a_child([&] {
+        for (int fd : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO})
+            close(fd);
+        Client client(url);
+        std::optional<Ticket> ticket = lost_ticket(client);
+        CHECK(ticketing_descriptor(client.get()) == STDERR_FILENO);
+        ticket.reset();
+        CHECK(status_of([&] { client.ping(); }) == TICKETING_OK);
+    });
+}
