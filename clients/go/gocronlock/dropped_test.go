@@ -149,6 +149,22 @@ func TestALateTickIsNotTakenForADroppedOne(t *testing.T) {
 	}
 }
 
+// Go's timers stand still while the machine is suspended, so a later tick starts that much too late.
+func TestATickThatASuspendHasDelayedIsNotTakenForADroppedOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const suspended = 20 * time.Second
+		in := newInstance(t, singletons)
+		in.elector.ticks.beganOnWall = in.began.Add(-suspended)
+		in.pause.Store(int64(suspended))
+		_, delayedRuns := addJob(t, in.scheduler, 10*time.Second, time.Hour, 0)
+		_, runs := addJob(t, in.scheduler, 12*time.Second, 10*time.Second, 0)
+		in.followUntil(15 * time.Second)
+		in.waitUntil(45 * time.Second)
+		expectRuns(t, delayedRuns, 0)
+		expectRuns(t, runs, 2)
+	})
+}
+
 func TestALockerRunsATickAfterManyDroppedOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, _ := ticketing.FakeClient()

@@ -62,9 +62,11 @@ func NewElector(client *ticketing.Client, name string, options Options) *Elector
 // each job, even if the program ends sooner. Choose holdAtLeast as for [NewLocker].
 func NewElectorWithHold(client *ticketing.Client, name string, holdAtLeast time.Duration, options Options) *Elector {
 	open, stop := context.WithCancel(context.Background())
+	now := time.Now()
 	return &Elector{
 		client: client, name: name, holdAtLeast: holdAtLeast, options: options,
-		open: open, stop: stop, release: attempt{done: make(chan struct{})},
+		ticks: ticks{began: now, beganOnWall: now.Round(0)},
+		open:  open, stop: stop, release: attempt{done: make(chan struct{})},
 	}
 }
 

@@ -20,6 +20,9 @@ const ticksSearchedMax = 1 << 16
 type ticks struct {
 	scheduler atomic.Pointer[gocron.Scheduler] // nil until SkipLateTicks.
 
+	began       time.Time // When the Elector was created, with a reading of the timers' clock.
+	beganOnWall time.Time // The same time, without that reading.
+
 	mu      sync.Mutex
 	answers []time.Time // The times of the Elector's recent answers, oldest first.
 	settled time.Time   // The time of its latest answer before those.
@@ -79,18 +82,24 @@ func (t *ticks) ofJob(name string) time.Time {
 // ofAnyJob returns when the job that asks an Elector may have been due, at the earliest. gocron
 // doesn't say which job that is. A tick is late once it is older than limit.
 //
-// Runs that are due ask at once. So if the Elector gave an answer after a tick, and the tick is still
-// listed a while later, gocron has dropped it.
+// A run asks as soon as its timer fires. So if the Elector gave an answer after that time, and the
+// tick is still listed a while later, gocron has dropped it.
 func (t *ticks) ofAnyJob(limit time.Duration) time.Time {
 	now := time.Now()
 	due := t.dueJobs(now, func(gocron.Job) bool { return true })
-	droppedUntil := t.settle(now, limit)
+	droppedUntil := t.settle(now, limit).Add(-t.timerLag(now))
 	if !slices.ContainsFunc(due, func(d dueJob) bool { return now.Sub(d.latest) <= limit }) {
 		// No job is on time, so the process may have been paused between that answer and this run's
 		// question. Only a tick that was late even then counts as dropped.
 		droppedUntil = droppedUntil.Add(-limit)
 	}
 	return earliestDue(slices.DeleteFunc(due, func(d dueJob) bool { return d.isDropped(droppedUntil) }), now)
+}
+
+// timerLag returns how long after its tick a timer may fire. Timers fall behind the wall clock if the
+// machine is suspended, or if that clock is set forward.
+func (t *ticks) timerLag(now time.Time) time.Duration {
+	return max(now.Sub(t.beganOnWall)-now.Sub(t.began), 0)
 }
 
 // isDropped reports whether gocron has dropped the job's latest tick, given that it has dropped all
