@@ -458,8 +458,7 @@ fn warnings_go_to_tracing() {
             lose();
         },
     );
-    assert_eq!(
-        *lines.lock().unwrap(),
-        ["the ticket for \"k\" with token 7 is lost (operator)"]
-    );
+    let loss = "the ticket for \"k\" with token 7 is lost (operator)";
+    let dropped = format!("{loss}; the program dropped it without a release");
+    assert_eq!(*lines.lock().unwrap(), [loss, &dropped]);
 }

@@ -231,9 +231,29 @@ fn a_subscriber_gets_the_loss_instead() {
     if !is_child(program) {
         let server = Server::start();
         let lines = run_child(&server.url);
-        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert_eq!(lines.len(), 3, "{lines:?}");
         assert_eq!(lines[0], format!("subscriber: {FAKE_LOSS}"));
-        assert!(lines[1].starts_with("subscriber: ") && lines[1].contains("(not_held)"));
+        assert_eq!(lines[1], format!("subscriber: {FAKE_LOSS}{DROPPED}"));
+        assert!(lines[2].starts_with("subscriber: ") && lines[2].contains("(not_held)"));
+    }
+}
+
+#[test]
+fn a_scoped_subscriber_gets_a_loss_that_another_thread_has_found() {
+    let program = |url: &str| {
+        let lines = subscriber::Lines(|line| eprintln!("subscriber: {line}"));
+        let _scope = tracing::subscriber::set_default(lines);
+        let client = blocking::Client::connect(url).unwrap();
+        let ticket = client.acquire("k").wait().unwrap();
+        take_away(url, "k", ticket.token());
+        assert!(ticket.wait_lost(Duration::from_secs(30)).is_some());
+    };
+    if !is_child(program) {
+        let server = Server::start();
+        let lines = run_child(&server.url);
+        let is_reported =
+            |line: &String| line.starts_with("subscriber: ") && line.ends_with(DROPPED);
+        assert!(lines.len() == 1 && is_reported(&lines[0]), "{lines:?}");
     }
 }
 

@@ -48,14 +48,10 @@ impl Core {
         let ticket = &mut self.tickets[key];
         ticket.is_dropped = ticket.loss.is_none();
         let loss = ticket.loss.as_ref()?;
-        let warning = dropped_text(loss);
-        if loss.lost_reason() == Some(LostReason::Closed) {
-            if now_ns < ticket.expires_ns {
-                return None; // It is normal to close a client just before its tickets are dropped.
-            }
-            self.log(Level::WARN, &warning); // The close logged nothing.
+        if loss.lost_reason() == Some(LostReason::Closed) && now_ns < ticket.expires_ns {
+            return None; // It is normal to close a client just before its tickets are dropped.
         }
-        Some(warning)
+        Some(dropped_text(loss))
     }
 
     fn send_release(&mut self, key: TicketKey, now_ns: i64) {
