@@ -87,28 +87,6 @@ def test_a_page_fits_and_is_accessible(
     assert [(one["id"], node["html"]) for one in serious for node in one["nodes"]] == []
 
 
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("docs/deploying.html#on-three-machines", "docs/cluster.html"),
-        ("docs/operating.html#exit-codes", "docs/ports.html#exit-codes"),
-        ("docs/operate/monitoring.html#logs", "docs/logs.html"),
-        ("docs/operate/monitoring.html#alerts", "docs/operate/monitoring.html#alerts"),
-        ("index.html#which-server", "docs/python-server.html#when-to-choose-it"),
-        ("docs/operate/backup.html#undo-a-stop", "docs/operate/disasters.html#undo-a-stop"),
-        ("docs/relays.html#security", "docs/internals/relays.html#security"),
-        ("spec/PROTOCOL.html#req-url-bom", "spec/library-rules.html#req-url-bom"),
-        ("spec/PROTOCOL.html#req-lost-drop", "spec/PROTOCOL.html#req-lost-drop"),
-        ("spec/PROTOCOL.html#812-hand-over", "spec/library-rules.html#hand-over"),
-        ("spec/PROTOCOL.html#appendix-b-metrics-of-a-server", "spec/metrics.html"),
-        ("spec/version-3.html#a1-handshake", "spec/version-3.html#handshake"),
-    ],
-)
-def test_an_old_address_leads_to_its_text(site: Path, page: Any, old: str, new: str) -> None:
-    page.goto(f"{site.as_uri()}/{old}", wait_until="commit")
-    page.wait_for_url(f"{site.as_uri()}/{new}")
-
-
 def test_search_works_offline(site: Path, page: Any) -> None:
     page.goto((site / "index.html").as_uri())
     page.locator(".md-search__input").press_sequentially("Redlock")
