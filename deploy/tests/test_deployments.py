@@ -256,6 +256,7 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
     programs = [unit["ExecStart"], *re.findall(r"(?m)^ExecStart=(.*)", changed)]
     assert [Path(program).name for program in programs] == [REFERENCE, TICKETINGD]
     assert WRITABLE == f"/var/lib/{unit['StateDirectory']}" == given["TICKETING_DATA_DIR"]
+    given["TICKETING_RESTART_GRACE"] = "1ms"
     addresses = loopback_addresses(size)
     configuration = tmp_path / "etc"
     certificates.run([str(configuration), "--host", ",".join(addresses)])
@@ -275,6 +276,7 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
                 **hosts,
                 "127.0.0.1": address,
                 "/etc/ticketing": str(configuration),
+                f"/run/{unit['RuntimeDirectory']}/admin.sock": str(tmp_path / f"{slot}.sock"),
                 WRITABLE: str(tmp_path / str(slot)),
             },
             tmp_path / f"{slot}.log",
@@ -292,7 +294,8 @@ def test_systemd_runs_a_server_or_a_node(name: str, size: int, tmp_path: Path) -
 def expect_administration(node: Container, folder: Path) -> None:
     """Take a backup, and open the console's data."""
     secret = node.translate(node.environment["TICKETING_ADMIN_SECRET_FILE"])
-    words = ["snapshot", "--address", f"{node.address}:5229", "--secret-file", secret, "a.snap"]
+    address = node.translate(node.environment["TICKETING_ADMIN_LISTEN"])
+    words = ["snapshot", "--address", address, "--secret-file", secret, "a.snap"]
     subprocess.run([local_program("ticketing-admin"), *words], cwd=folder, check=True)
     assert len(list(folder.glob("*.snap"))) == 1
     for token, status in (("wrong", 401), ("the-console-token-of-a-test", 200)):

@@ -22,7 +22,7 @@ def refusal(env: dict[str, str], **options: object) -> str:
 
 
 def test_nothing_given_means_this_machine_without_a_secret() -> None:
-    assert target(Namespace(), {}) == Target(Address("127.0.0.1", 5229))
+    assert target(Namespace(), {}) == Target(Address(path="/run/ticketing/admin.sock"))
 
 
 def test_options_go_before_the_environment(tmp_path: Path) -> None:

@@ -24,7 +24,7 @@ pub const COMMON: &[Word] = &[
         "--address",
         "ADDRESS",
         "the server's --admin-listen, as host:port, [v6]:port or unix:/path; also \
-         TICKETING_ADMIN_ADDRESS (default 127.0.0.1:5229)",
+         TICKETING_ADMIN_ADDRESS (default unix:/run/ticketing/admin.sock)",
     ),
     Word(
         "--secret-file",

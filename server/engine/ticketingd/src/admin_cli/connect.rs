@@ -15,7 +15,7 @@ use ticketing_node::explain;
 
 use super::error::{Error, Exit};
 use super::response::{Body, Fault};
-use super::target::{Target, Tls};
+use super::target::{Target, Tls, DEFAULT_ADDRESS};
 use super::text::one_line;
 use crate::admin::messages_gen::{Method, StatusResponse, METHODS};
 use crate::admin::response::{envelope, STREAM, UNARY};
@@ -320,11 +320,19 @@ fn explain_fault(target: &Target, fault: Fault) -> Error {
         }
         Fault::CantConnect(error) => {
             let advice = match error.kind() {
+                ErrorKind::ConnectionRefused | ErrorKind::NotFound
+                    if address.to_string() == DEFAULT_ADDRESS =>
+                {
+                    format!(
+                        "; if the server is running, add {address} to its TICKETING_ADMIN_LISTEN \
+                         and restart it, or name its admin port with --address"
+                    )
+                }
                 ErrorKind::ConnectionRefused | ErrorKind::NotFound => {
                     format!("; start the server with --admin-listen {address}, or set --address")
                 }
                 ErrorKind::PermissionDenied if address.is_unix() => {
-                    "; run the command as the user that runs the server".into()
+                    "; run the command as root, or as the user that runs the server".into()
                 }
                 ErrorKind::InvalidInput => "; check --address".into(),
                 _ => String::new(),

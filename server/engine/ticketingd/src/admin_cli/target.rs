@@ -24,7 +24,8 @@ use crate::settings::{lines, secrets};
 
 const ADDRESS_VARIABLE: &str = "TICKETING_ADMIN_ADDRESS";
 const SECRET_FILE_VARIABLE: &str = "TICKETING_ADMIN_SECRET_FILE";
-const DEFAULT_ADDRESS: &str = "127.0.0.1:5229";
+/// Not a TCP port, on which any local user could listen for the secret while the server is down.
+pub const DEFAULT_ADDRESS: &str = "unix:/run/ticketing/admin.sock";
 /// A longer timeout could overflow the clock.
 const TIMEOUT_MS_MAX: u64 = 1 << 40;
 /// Where Debian, Red Hat, SUSE, and Alpine and macOS keep the authorities that they trust.

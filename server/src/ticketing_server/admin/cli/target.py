@@ -27,10 +27,10 @@ from ticketing_server.settings.secrets import (
     check_secret,
     read_admin_secret_file,
 )
-from ticketing_server.settings.table import DEFAULT_ADMIN_PORT
 
 SECRET_FILE_ENV = "TICKETING_ADMIN_SECRET_FILE"
-DEFAULT_ADDRESS = f"127.0.0.1:{DEFAULT_ADMIN_PORT}"
+DEFAULT_ADDRESS = "unix:/run/ticketing/admin.sock"
+"""Not a TCP port, on which any local user could listen for the secret while the server is down."""
 DEFAULT_TIMEOUT_MS = 10_000
 
 

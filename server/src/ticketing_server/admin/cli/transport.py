@@ -10,7 +10,7 @@ from typing import NamedTuple, Protocol
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli.errors import NO_ANSWER, REFUSED, USAGE, AdminError, NotFound
-from ticketing_server.admin.cli.target import Target
+from ticketing_server.admin.cli.target import DEFAULT_ADDRESS, Target
 from ticketing_server.driver.logger import defused
 from ticketing_server.settings import chains
 from ticketing_server.settings.addresses import Address
@@ -99,10 +99,15 @@ def went_away(where: Address) -> AdminError:
 def cant_connect(where: Address, error: OSError) -> AdminError:
     """Return the error for a connection that couldn't be opened."""
     advice = ""
-    if isinstance(error, NOT_LISTENING):
+    if isinstance(error, NOT_LISTENING) and str(where) == DEFAULT_ADDRESS:
+        advice = (
+            f"; if the server is running, add {where} to its TICKETING_ADMIN_LISTEN and restart it,"
+            " or name its admin port with --address"
+        )
+    elif isinstance(error, NOT_LISTENING):
         advice = f"; start the server with --admin-listen {where}, or set --address"
     elif isinstance(error, PermissionError) and where.is_unix:
-        advice = "; run the command as the user that runs the server"
+        advice = "; run the command as root, or as the user that runs the server"
     elif isinstance(error, (socket.gaierror, TimeoutError)):
         advice = "; check --address"
     return AdminError(f"can't connect to {where} ({error.strerror or error}){advice}", NO_ANSWER)
