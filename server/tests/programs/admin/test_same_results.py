@@ -1,5 +1,6 @@
 """Tests that both tools write the same bytes, and print the same answers and refusals.
 
+JSON is compared after parsing, and other output word by word, so the spacing may differ.
 No offline command reads the clock. `ticketingd admin` goes first, and the reference then gets the
 random numbers that it has drawn.
 """
@@ -56,13 +57,20 @@ MORE_CASES = [
 ]
 
 
-def comparable_result(tool: Tool, *words: str) -> tuple[int, str, str]:
+def nameless_result(tool: Tool, *words: str) -> tuple[int, str, str]:
     """Run a tool, and leave out of its result what names the programs."""
     code, *texts = tool.captured(*words)
-    names = r"\S*ticketing(-admin|d admin|-server|d)"
-    out, err = (re.sub(r"ticketingd takes the same flags; ", "", text) for text in texts)
-    out = out.replace(r"\u000a", r"\n")  # JSON has both spellings.
-    return code, re.sub(names, "", out), re.sub(names, "", err)
+    names = r"ticketingd takes the same flags; |[^\s\"]*ticketing(-admin|d admin|-server|d)"
+    out, err = (re.sub(names, "", text) for text in texts)
+    return code, out, err
+
+
+def comparable_result(tool: Tool, *words: str) -> tuple[int, object, list[str]]:
+    code, out, err = nameless_result(tool, *words)
+    if "--json" in words and out:
+        assert re.fullmatch(r"[ -~\n]*", out), "JSON must be safe to print on a terminal"
+        return code, json.loads(out), err.split()
+    return code, [line.split() for line in out.splitlines()], err.split()
 
 
 def run_both(path: Path, *words: str) -> int:
@@ -171,7 +179,7 @@ ANSWERS = {
     ),
     "status": pb.StatusResponse(
         state=STATE,
-        not_ready='no "leader" {ä}, [\x7f😀]',
+        not_ready='no "leader" {ä}, [\x7f\x9b\u202e😀]',
         grants_paused=pb.Pause(reason="restore", why="it's\n", left_ms=5),
         node_id=7,
         cluster_id=b"c" * 16,
@@ -244,7 +252,7 @@ def test_both_tools_have_the_same_commands_and_flags() -> None:
     def listed(tool: Tool, *words: str) -> set[str]:
         return set(
             re.findall(
-                r"(?m)^ {2,4}(--[a-z-]+|[a-z-]+(?=  |$))", comparable_result(tool, *words, "-h")[1]
+                r"(?m)^ {2,4}(--[a-z-]+|[a-z-]+(?=  |$))", nameless_result(tool, *words, "-h")[1]
             )
         )
 
@@ -276,7 +284,7 @@ def test_both_tools_check_their_variables(
 ) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    code, _, said = comparable_result(chosen, "status", *words.split())
+    code, _, said = nameless_result(chosen, "status", *words.split())
     assert (code, cause in said, "long enough" in said) == (2, True, False)
 
 
@@ -286,6 +294,6 @@ def test_both_tools_find_a_directory_that_an_env_file_has_misnamed(
 ) -> None:
     unpack("0985f19c/durable", tmp_path / stray)
     words = ("restore", "--snapshot", BACKUP, "--data-dir", str(tmp_path / "data"))
-    ours, theirs = (comparable_result(tool, *words) for tool in (RUST_TOOL, PYTHON_TOOL))
+    ours, theirs = (nameless_result(tool, *words) for tool in (RUST_TOOL, PYTHON_TOOL))
     assert ours[0] == theirs[0] == 2
     assert ours[2].partition("try: ")[2] == theirs[2].partition("try: ")[2] != ""

@@ -7,11 +7,10 @@ pub struct Parameters<'a>(pub &'a str);
 impl Parameters<'_> {
     /// Return a parameter's last value, or nothing.
     pub fn text(&self, name: &str) -> String {
-        let value = self
-            .0
-            .rsplit('&')
-            .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-        String::from_utf8_lossy(&decoded(&value.unwrap_or_default().replace('+', " "), "%")).into()
+        form_urlencoded::parse(self.0.as_bytes())
+            .filter(|(given, _)| given == name)
+            .last()
+            .map_or(String::new(), |(_, value)| value.into())
     }
 
     /// Return None if the parameter is missing or empty.
