@@ -100,8 +100,7 @@ spec:
   replicas: 3
   # The nodes form a cluster only when all of them are running, so Kubernetes must start them all at the same time.
   podManagementPolicy: Parallel
-  # A restarted pod has a new IP address. DNS caches must forget the old one before the next pod restarts.
-  minReadySeconds: 40
+  # Don't set minReadySeconds here. Kubernetes 1.37 replaces together all pods that have been ready for less than that time.
   selector:
     matchLabels:
       app.kubernetes.io/name: ticketing
@@ -150,7 +149,7 @@ spec:
               app.kubernetes.io/name: ticketing
       containers:
         - name: server
-          image: ticketing-server:1.1.0
+          image: ticketingd:1.1.0
           imagePullPolicy: IfNotPresent
           env:
             - name: TICKETING_SLOT
@@ -158,6 +157,8 @@ spec:
                 fieldRef:
                   # Only Kubernetes 1.28 and newer set this label.
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
+            - name: TICKETING_ADMIN_LISTEN
+              value: "unix:/run/ticketing/admin.sock"
             - name: TICKETING_CLUSTER
               value: "ticketing-0.ticketing-nodes.ticketing.svc:5227/ticketing-0.ticketing-nodes.ticketing.svc:5225,ticketing-1.ticketing-nodes.ticketing.svc:5227/ticketing-1.ticketing-nodes.ticketing.svc:5225,ticketing-2.ticketing-nodes.ticketing.svc:5227/ticketing-2.ticketing-nodes.ticketing.svc:5225"
             - name: TICKETING_CLUSTER_SECRET_FILE
@@ -178,6 +179,8 @@ spec:
               value: "/etc/ticketing/tls/tls.crt"
             - name: TICKETING_PEER_TLS_KEY
               value: "/etc/ticketing/tls/tls.key"
+            - name: TICKETING_RESTART_GRACE
+              value: "30s"
             - name: TICKETING_SECRET_FILE
               value: "/etc/ticketing/secrets/clients"
             - name: TICKETING_TLS_CERT
@@ -204,7 +207,7 @@ spec:
               port: http
             timeoutSeconds: 5
             failureThreshold: 6
-          # minReadySeconds doesn't delay a drain. With this query, a new pod isn't ready until all others have found it, or that time has passed.
+          # A new pod has a new IP address. With this query, it isn't ready until all others have found it, or that time has passed.
           readinessProbe:
             httpGet:
               path: /readyz?wait_for_peers_s=40
@@ -225,6 +228,9 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /var/lib/ticketing
+            # The admin socket needs a writable folder. An emptyDir would make kubectl drain refuse the pod.
+            - name: data
+              mountPath: /run/ticketing
             - name: secrets
               mountPath: /etc/ticketing/secrets
             - name: tls

@@ -6,7 +6,6 @@ deploy/kubernetes.yaml.
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import shutil
@@ -24,8 +23,14 @@ from containers import DEPLOY, Container, image_command, image_environment
 
 CHART = DEPLOY / "helm"
 MANIFEST = DEPLOY / "kubernetes.yaml"
-EXISTING = ("--set", "secrets.existing=ticketing-secrets")
+REQUIRED = (
+    "--set=image.repository=ticketingd",
+    "--set=secrets.existing=ticketing-secrets",
+    "--set=tls.allowPlaintext=true",
+)
+"""The fewest values with which the chart renders. Later options override them."""
 WRITABLE = "/var/lib/ticketing"
+SOCKETS = "/run/ticketing"
 Document = dict[str, Any]
 
 
@@ -45,10 +50,10 @@ def render(release: str, namespace: str, *options: str) -> str:
 
 def current_manifest() -> str:
     """Return the instructions at the top of the manifest, followed by the chart's output."""
-    options = ("--set", "tls.existing=ticketing-tls", "--set", "resources.limits.memory=1Gi")
-    rendered = render("ticketing", "ticketing", *EXISTING, *options)
+    values = "tls.existing=ticketing-tls,tls.allowPlaintext=false,resources.limits.memory=1Gi"
+    text = render("ticketing", "ticketing", *REQUIRED, "--set", values)
     instructions = MANIFEST.read_text().partition("\n---\n")[0]
-    return instructions + "\n" + re.sub(r"^# Source: .*\n", "", rendered, flags=re.MULTILINE)
+    return instructions + "\n" + re.sub(r"^# Source: .*\n", "", text, flags=re.MULTILINE)
 
 
 def parse(manifests: str) -> list[Document]:
@@ -59,6 +64,25 @@ def parse(manifests: str) -> list[Document]:
 def of_kind(kind: str, documents: Sequence[Document]) -> list[Document]:
     """Return the manifest documents with the given Kubernetes `kind`."""
     return [document for document in documents if document["kind"] == kind]
+
+
+def rendered(*values: str, release: str = "ticketing", namespace: str = "prod") -> list[Document]:
+    """Return the chart's documents for the required values, and these."""
+    return parse(render(release, namespace, *REQUIRED, *(f"--set={each}" for each in values)))
+
+
+def spec_of(documents: Sequence[Document]) -> Document:
+    """Return the spec of the StatefulSet."""
+    (stateful,) = of_kind("StatefulSet", documents)
+    return dict(stateful["spec"])
+
+
+def variables_of(documents: Sequence[Document]) -> dict[str, str]:
+    """Return the environment of the servers."""
+    (container,) = spec_of(documents)["template"]["spec"]["containers"]
+    found = {each["name"]: each.get("value") for each in container["env"]}
+    assert len(found) == len(container["env"]), "Kubernetes refuses duplicate variables"
+    return found
 
 
 def nodes_of(
@@ -84,7 +108,9 @@ def nodes_of(
         for slot, address in enumerate(addresses)
     }
     mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
-    assert mounts.pop("data") == WRITABLE
+    on_data = [mount["mountPath"] for mount in container["volumeMounts"] if mount["name"] == "data"]
+    assert on_data == [WRITABLE, SOCKETS]
+    del mounts["data"]
     for volume in pod["volumes"]:
         replaced[mounts.pop(volume["name"])] = str(secrets[volume["secret"]["secretName"]])
     assert not mounts
@@ -104,7 +130,7 @@ def nodes_of(
                 address=address,
                 command=container.get("command", image_command(image)),
                 environment=image_environment(image) | given,
-                replaced={**replaced, WRITABLE: str(folder / str(slot))},
+                replaced=replaced | dict.fromkeys(on_data, str(folder / str(slot))),
                 log=folder / f"{slot}.log",
             )
         )
@@ -183,11 +209,6 @@ def api_server(*documents: Document) -> Iterator[tuple[str, ...]]:
         finally:
             server.shutdown()
             thread.join()
-
-
-def decoded(secret: Document) -> dict[str, str]:
-    """Return a Kubernetes Secret's decoded values."""
-    return {key: base64.b64decode(value).decode() for key, value in secret["data"].items()}
 
 
 if __name__ == "__main__":

@@ -12,9 +12,8 @@ import pytest
 from containers import START_TIMEOUT_S, expect_lock, loopback_addresses, running
 from manifests import (
     CHART,
-    EXISTING,
     MANIFEST,
-    Document,
+    REQUIRED,
     api_server,
     helm,
     nodes_of,
@@ -22,6 +21,9 @@ from manifests import (
     parse,
     probes_of,
     render,
+    rendered,
+    spec_of,
+    variables_of,
 )
 from ticketing_server.settings.values import parse_addresses
 from ticketing_server.testing import ServerProcess, free_ports
@@ -30,22 +32,6 @@ SECRET = "what-the-clients-of-a-test-know"
 HOST, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 LISTEN = ("TICKETING_LISTEN", "TICKETING_PEER_LISTEN", "TICKETING_HTTP_LISTEN")
-
-
-def rendered(*values: str, release: str = "ticketing", namespace: str = "prod") -> list[Document]:
-    return parse(render(release, namespace, *EXISTING, *(f"--set={each}" for each in values)))
-
-
-def spec_of(documents: list[Document]) -> Document:
-    (stateful,) = of_kind("StatefulSet", documents)
-    return dict(stateful["spec"])
-
-
-def variables_of(documents: list[Document]) -> dict[str, str]:
-    (container,) = spec_of(documents)["template"]["spec"]["containers"]
-    found = {each["name"]: each.get("value") for each in container["env"]}
-    assert len(found) == len(container["env"]), "Kubernetes refuses duplicate variables"
-    return found
 
 
 def upgrade(nodes: int, down: Collection[int], *values: str) -> tuple[int, str]:
@@ -61,7 +47,7 @@ def upgrade(nodes: int, down: Collection[int], *values: str) -> tuple[int, str]:
     ]
     options = [f"--set={each}" for each in (f"nodes={nodes}", *values)]
     with api_server(*rendered(f"nodes={nodes}"), *pods) as flags:
-        words = ["ticketing", str(CHART), "--namespace", "prod", *EXISTING, *options, *flags]
+        words = ["ticketing", str(CHART), "--namespace", "prod", *REQUIRED, *options, *flags]
         done = helm("install", *words)
     return done.returncode, done.stderr + done.stdout.partition("NOTES:")[2]
 
@@ -99,7 +85,7 @@ def test_the_notes_say_how_to_replace_pods_that_never_became_ready() -> None:
     command = "kubectl --namespace prod delete pod ticketing-0 ticketing-1 ticketing-2\n"
     assert command in upgrade(3, [0, 1, 2])[1]
     assert "delete pod" not in upgrade(3, [2])[1]
-    first = helm("install", "ticketing", str(CHART), "--dry-run=client")
+    first = helm("install", "ticketing", str(CHART), *REQUIRED, "--dry-run=client")
     assert first.returncode == 0
     assert "delete pod" not in first.stdout
 
@@ -114,7 +100,7 @@ def test_the_size_is_fixed(old: int, new: int) -> None:
 def test_settings_replace_the_variables_of_the_chart() -> None:
     found = variables_of(rendered("settings.TICKETING_PEER_LISTEN=0.0.0.0:5227"))
     assert found["TICKETING_PEER_LISTEN"] == "0.0.0.0:5227"
-    done = helm("template", str(CHART), "--set-string", "settings.TICKETING_SLOT=1")
+    done = helm("template", str(CHART), *REQUIRED, "--set-string", "settings.TICKETING_SLOT=1")
     assert "each pod needs a different one" in done.stderr
 
 
@@ -136,14 +122,14 @@ def test_values_from_before_a_setting_existed_get_its_default() -> None:
     )
     documents = rendered(*(f"{name}=null" for name in newer))
     assert documents == rendered()
-    assert spec_of(documents)["minReadySeconds"] > 30
+    assert probes_of(documents)["readinessProbe"] == "/readyz?wait_for_peers_s=40"
 
 
 @pytest.mark.parametrize("seconds", [0, 100, 1_000_000])
-def test_the_probe_waits_for_peers_as_long_as_an_upgrade_does(seconds: int, tmp_path: Path) -> None:
+def test_the_probe_waits_for_peers_as_long_as_the_value_says(seconds: int, tmp_path: Path) -> None:
     # Helm reads a file's numbers as floats.
     (file := tmp_path / "values.yaml").write_text(f"minReadySeconds: {seconds}")
-    probes = probes_of(parse(render("ticketing", "prod", "--values", str(file))))
+    probes = probes_of(parse(render("ticketing", "prod", *REQUIRED, "--values", str(file))))
     assert probes["readinessProbe"] == f"/readyz?wait_for_peers_s={seconds}"
 
 
@@ -215,7 +201,9 @@ def test_the_manifests_say_how_to_let_the_platform_choose(name: str) -> None:
     ["app.kubernetes.io/name", "app.kubernetes.io/instance", "apps.kubernetes.io/pod-index"],
 )
 def test_a_label_that_identifies_the_pods_is_fixed(label: str) -> None:
-    done = helm("template", str(CHART), "--set-json", f'podLabels={{"{label}": "other"}}')
+    done = helm(
+        "template", str(CHART), *REQUIRED, "--set-json", f'podLabels={{"{label}": "other"}}'
+    )
     assert f"podLabels can't change {label}" in done.stderr
 
 
@@ -260,7 +248,7 @@ def test_each_node_gets_an_external_service_and_a_name_in_the_certificate() -> N
     (certificate,) = of_kind("Certificate", documents)
     assert "a.example" in certificate["spec"]["dnsNames"]
     assert certificate["spec"]["ipAddresses"] == ["192.0.2.1", "2001:db8::1"]
-    done = helm("template", str(CHART), "--set", "external.addresses={a.example:1}")
+    done = helm("template", str(CHART), *REQUIRED, "--set", "external.addresses={a.example:1}")
     assert "one host:port for each of the 3 nodes" in done.stderr
 
 
@@ -269,7 +257,7 @@ def test_clients_outside_find_the_leader(is_reachable: bool, tmp_path: Path) -> 
     """They follow an external address, or try all forwarded ports if the address is useless."""
     addresses = loopback_addresses(3)
     external = ",".join(f"{address}:{5225 if is_reachable else 1}" for address in addresses)
-    documents = rendered(f"external.addresses={{{external}}}")
+    documents = rendered(f"external.addresses={{{external}}}", "restartGrace=0s")
     nodes = variables_of(documents)["TICKETING_CLUSTER"].split(",")
     assert [node.partition("/")[2] for node in nodes] == external.split(",")
     (tmp_path / "clients").write_text(SECRET)

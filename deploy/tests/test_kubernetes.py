@@ -16,7 +16,6 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
-    REFERENCE,
     TICKETINGD,
     Container,
     expect_lock,
@@ -26,17 +25,17 @@ from containers import (
 )
 from manifests import (
     CHART,
-    EXISTING,
     MANIFEST,
-    api_server,
+    REQUIRED,
     current_manifest,
-    decoded,
     helm,
     nodes_of,
     of_kind,
     parse,
     probes_of,
     render,
+    rendered,
+    variables_of,
 )
 from ticketing_server import certificates
 
@@ -46,13 +45,13 @@ SECRETS = {"clients": "what-the-clients-of-a-test-know", "nodes": "what-the-node
 
 def test_the_manifest_is_what_the_chart_renders() -> None:
     assert MANIFEST.read_text() == current_manifest(), "update it as manifests.py says"
-    assert f" image: {REFERENCE}:" in MANIFEST.read_text(), "existing values keep their server"
+    assert f" image: {TICKETINGD}:" in MANIFEST.read_text()
 
 
 def test_a_mesh_is_told_not_to_wait_for_the_clients_first_bytes() -> None:
     addresses = "external.addresses={a.example:6000,b.example:6000,c.example:6000}"
     options = ("--set", addresses, "--set", "external.serviceType=LoadBalancer")
-    documents = parse(render("locks", "team", *options))
+    documents = parse(render("locks", "team", *REQUIRED, *options))
     opaque = "config.linkerd.io/opaque-ports"
     (nodes,) = of_kind("StatefulSet", documents)
     assert nodes["spec"]["template"]["metadata"]["annotations"][opaque] == "5225,5227"
@@ -83,21 +82,14 @@ def test_the_servers_learn_their_memory_limit(
     values: str, expected: str | None, tmp_path: Path
 ) -> None:
     (file := tmp_path / "values.yaml").write_text(values)
-    (nodes,) = of_kind("StatefulSet", parse(render("locks", "team", "--values", str(file))))
-    (container,) = nodes["spec"]["template"]["spec"]["containers"]
-    variables = {each["name"]: each.get("value") for each in container["env"]}
+    variables = variables_of(parse(render("locks", "team", *REQUIRED, "--values", str(file))))
     assert variables.get("TICKETING_MAX_MEMORY") == expected
 
 
-def test_an_access_file_needs_an_existing_secret() -> None:
-    done = helm("template", "ticketing", str(CHART), "--set", "secrets.access=true")
-    assert "secrets.access needs secrets.existing" in done.stderr
-
-
 def test_the_manifest_runs_a_cluster_with_tls(tmp_path: Path) -> None:
-    documents = parse(MANIFEST.read_text())
+    documents = parse(MANIFEST.read_text().replace('value: "30s"', 'value: "1s"'))
     addresses = loopback_addresses(3)
-    nodes = nodes_of(documents, addresses, made_secrets(tmp_path, addresses), tmp_path, TICKETINGD)
+    nodes = nodes_of(documents, addresses, made_secrets(tmp_path, addresses), tmp_path)
     probes = probes_of(documents)
     assert len(probes) == 3
     with running(nodes, ready=probes["readinessProbe"]):
@@ -152,36 +144,22 @@ def made_secrets(tmp_path: Path, addresses: list[str]) -> dict[str, Path]:
     return found
 
 
-def test_the_chart_needs_no_settings_and_its_tickets_survive_a_swap_of_the_image(
-    tmp_path: Path,
-) -> None:
-    documents = parse(render("locks", "prod"))
-    (secret,) = of_kind("Secret", documents)
-    folder = tmp_path / secret["metadata"]["name"]
+def test_the_tickets_of_the_chart_survive_a_swap_of_the_image(tmp_path: Path) -> None:
+    folder = tmp_path / "ticketing-secrets"
     folder.mkdir()
-    values = decoded(secret)
-    assert len(set(values.values())) == 2
-    for key, value in values.items():
+    for key, value in SECRETS.items():
         (folder / key).write_text(value)
     addresses = loopback_addresses(3)
 
     def nodes(image: str) -> list[Container]:
-        chosen = parse(render("locks", "prod", "--set", f"image.repository=a.example/{image}"))
+        chosen = rendered(f"image.repository=a.example/{image}", "restartGrace=0s")
         return nodes_of(chosen, addresses, {folder.name: folder}, tmp_path)
 
-    expect_tickets_to_survive_swaps(nodes, values["clients"])
-
-
-def test_the_chart_creates_secrets_only_once() -> None:
-    first, second = (of_kind("Secret", parse(render("locks", "prod")))[0] for _ in range(2))
-    assert first["data"] != second["data"]
-    with api_server(first) as flags:
-        again = render("locks", "prod", *flags)
-    assert of_kind("Secret", parse(again))[0]["data"] == first["data"]
+    expect_tickets_to_survive_swaps(nodes, SECRETS["clients"])
 
 
 def test_helm_finds_no_mistakes() -> None:
-    done = helm("lint", "--strict", str(CHART))
+    done = helm("lint", "--strict", str(CHART), *REQUIRED)
     assert done.returncode == 0, done.stdout
 
 
@@ -190,15 +168,14 @@ def test_helm_finds_no_mistakes() -> None:
     [("nodes=3", 3), ("nodes=5", 5), ("external.addresses={a.test:1,b.test:2,c.test:3}", 3)],
 )
 def test_the_notes_name_every_node_and_the_secret(value: str, count: int) -> None:
-    text = render("locks", "prod", "--set", value)
-    documents = parse(text)
+    text = render("locks", "prod", *REQUIRED, "--set", value)
     options = ("--namespace", "prod", "--set", value, "--dry-run=client")
-    notes = helm("install", "locks", str(CHART), *options).stdout.partition("NOTES:")[2]
+    notes = helm("install", "locks", str(CHART), *REQUIRED, *options).stdout.partition("NOTES:")[2]
     advertised = re.findall(r":5227/([\w.-]+:\d+)", text)
     assert len(advertised) == count
     assert f"  TICKETING_URL=ticketing://{','.join(advertised)}\n" in notes
-    (secret,) = of_kind("Secret", documents)
-    assert f"get secret {secret['metadata']['name']} " in notes
+    assert "get secret ticketing-secrets " in notes
+    assert "A new cluster grants keys 30s after" in notes
 
 
 def test_a_certificate_from_cert_manager_fits_all_names() -> None:
@@ -210,7 +187,7 @@ def test_a_certificate_from_cert_manager_fits_all_names() -> None:
         "--set",
         "tls.hosts={a.example}",
     )
-    text = render("ticketing", "locks", *options)
+    text = render("ticketing", "locks", *REQUIRED, *options)
     documents = parse(text)
     (certificate,) = of_kind("Certificate", documents)
     hosts = certificate["spec"]["dnsNames"]
@@ -229,7 +206,7 @@ def test_a_certificate_from_cert_manager_fits_all_names() -> None:
 @pytest.mark.parametrize("algorithm", ["", "ECDSA", "RSA"])
 def test_cert_manager_chooses_the_key_unless_an_algorithm_is_set(algorithm: str) -> None:
     options = ["--set", f"tls.issuer.algorithm={algorithm}"] if algorithm else []
-    text = render("ticketing", "locks", "--set", "tls.issuer.name=our-ca", *options)
+    text = render("ticketing", "locks", *REQUIRED, "--set", "tls.issuer.name=our-ca", *options)
     (certificate,) = of_kind("Certificate", parse(text))
     expected = {"algorithm": algorithm, "rotationPolicy": "Always"} if algorithm else None
     assert certificate["spec"].get("privateKey") == expected
@@ -237,7 +214,14 @@ def test_cert_manager_chooses_the_key_unless_an_algorithm_is_set(algorithm: str)
 
 @pytest.mark.parametrize("others", ["", ",tls.issuer.name=our-ca,tls.existing=ours"])
 def test_the_chart_refuses_an_algorithm_that_it_would_ignore(others: str) -> None:
-    done = helm("template", "ticketing", str(CHART), "--set", f"tls.issuer.algorithm=ECDSA{others}")
+    done = helm(
+        "template",
+        "ticketing",
+        str(CHART),
+        *REQUIRED,
+        "--set",
+        f"tls.issuer.algorithm=ECDSA{others}",
+    )
     assert done.returncode != 0
     assert "tls.issuer.algorithm applies only to" in done.stderr
 
@@ -247,6 +231,8 @@ def values_with_one_change() -> list[tuple[str, dict[str, Any]]]:
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
     # Its effect depends on the running cluster: see test_chart_changes.py.
     del defaults["upgradeWithDowntime"]
+    # See test_chart_choices.py.
+    del defaults["tls"]["allowPlaintext"]
     others = {
         "nodes": 5,
         "access": True,
@@ -294,7 +280,7 @@ def values_with_one_change() -> list[tuple[str, dict[str, Any]]]:
 def test_every_setting_of_the_chart_has_an_effect(
     name: str, values: dict[str, Any], tmp_path: Path
 ) -> None:
-    fixed = [] if name == "secrets.existing" else list(EXISTING)
+    fixed = [option for option in REQUIRED if name not in option]
     if name in ("tls.issuer.kind", "tls.issuer.algorithm", "tls.hosts"):
         fixed += ["--set", "tls.issuer.name=our-ca"]
     if name in ("external.serviceType", "external.annotations"):
@@ -303,7 +289,7 @@ def test_every_setting_of_the_chart_has_an_effect(
         fixed += ["--set", "external.serviceType=NodePort"]
     changed = tmp_path / "values.yaml"
     changed.write_text(yaml.safe_dump(values))
-    before = render("ticketing", "ticketing", *fixed)
+    before = render("ticketing", "ticketing", *REQUIRED, *fixed)
     assert render("ticketing", "ticketing", "--values", str(changed), *fixed) != before
 
 
@@ -312,6 +298,6 @@ def test_every_setting_of_the_chart_has_an_effect(
     ["nodes=4", "node=3", "settings.MAX_LEASE=1h", "tls.issuer.kind=CA", "tls.issuer.algorithm=ec"],
 )
 def test_the_chart_refuses_wrong_values(wrong: str) -> None:
-    done = helm("template", "ticketing", str(CHART), "--set", wrong)
+    done = helm("template", "ticketing", str(CHART), *REQUIRED, "--set", wrong)
     assert done.returncode != 0
     assert "values don't meet the specifications of the schema" in done.stderr

@@ -133,15 +133,16 @@ def test_the_tags_for_go_can_be_pushed_twice_but_never_move(tmp_path: Path) -> N
             RECIPES["go"].upload(dry_run=dry_run)
 
 
-def test_the_packaged_chart_pulls_the_published_image() -> None:
+def test_the_packaged_chart_pulls_the_image_of_its_version() -> None:
     put_on_path()
     if not shutil.which("helm"):
         pytest.skip("helm is missing, which `./nox -s toolchains` installs")
     downloads = RECIPES["downloads"]
     downloads.make()
     chart = downloads.out / f"ticketing-{VERSION}.tgz"
-    rendered = subprocess.check_output(["helm", "template", chart], text=True)
+    values = f"image.repository={IMAGES}/ticketingd,secrets.existing=ours,tls.existing=ours"
+    rendered = subprocess.check_output(["helm", "template", chart, "--set", values], text=True)
     images = [line.split()[-1] for line in rendered.splitlines() if " image: " in line]
-    assert images == [f"{IMAGES}/ticketing-server:{VERSION}"]
+    assert images == [f"{IMAGES}/ticketingd:{VERSION}"]
     listed = set((downloads.out / "SHA256SUMS").read_text().split()[1::2])
     assert listed == {chart.name, *(Path(name).name for name in BUILT)} - {"amd64.tar"}

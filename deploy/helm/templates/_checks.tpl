@@ -27,9 +27,6 @@ These checks look at the running cluster. `helm template` can't see it, so there
 {{- if and (or $external.addresses $external.serviceType) (ne (len ($external.addresses | default list)) $nodes) -}}
 {{- fail (printf "external.addresses must have one host:port for each of the %d nodes" $nodes) -}}
 {{- end -}}
-{{- if and .Values.secrets.access (not .Values.secrets.existing) -}}
-{{- fail "secrets.access needs secrets.existing: create a secret with the keys clients, nodes and access" -}}
-{{- end -}}
 {{- if hasKey (.Values.settings | default dict) "TICKETING_SLOT" -}}
 {{- fail "settings can't have TICKETING_SLOT, because each pod needs a different one" -}}
 {{- end -}}

@@ -17,8 +17,8 @@ app.kubernetes.io/name: ticketing
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{- define "ticketing.secrets" -}}
-{{- .Values.secrets.existing | default (printf "%s-secrets" (include "ticketing.name" .)) -}}
+{{- define "ticketing.adminSocket" -}}
+unix:/run/ticketing/admin.sock
 {{- end -}}
 
 {{- /* The name of the secret with the certificate, or nothing if the servers don't use TLS. */ -}}
