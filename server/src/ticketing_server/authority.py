@@ -80,7 +80,7 @@ def load_authority(cert_path: Path, key_path: Path) -> Credential:
 
 def _read(path: Path) -> bytes:
     try:
-        return path.read_bytes()
+        return pem.read(path)
     except OSError as error:
         raise ValueError(f"{str(path)!r} {unreadable(path, error)}") from None
 

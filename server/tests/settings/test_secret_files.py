@@ -45,7 +45,7 @@ def test_a_name_that_may_be_a_secret_is_replaced(line: str, name: str) -> None:
     assert [secret.name for secret in parse_secrets(line.encode())] == [name]
 
 
-def test_the_exact_form_holds_every_byte_that_a_secret_may_have() -> None:
-    for byte in set(range(256)) - set(b"\0\r\n"):
-        value = bytes([byte, 0x20, byte])
+def test_the_exact_form_holds_every_character_that_a_secret_may_have() -> None:
+    for letter in {*map(chr, range(256)), "\u2028", "\ufeff"} - set("\0\r\n"):
+        value = f"{letter} {letter}".encode()
         assert parse_secrets(b"default:exact " + value + b"\r\n")[0].value == value

@@ -188,11 +188,10 @@ def test_the_first_certificate_to_expire_counts(certificates: Certificates, tmp_
     assert days == {"server": 365 * 60, "client_ca": 30}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("name", ["server.pem", "server.key", "ca.pem"])
-def test_files_from_windows_are_read(name: str, encoding: str, tmp_path: Path) -> None:
+def test_files_from_windows_are_read(name: str, tmp_path: Path) -> None:
     made = make_certificates(tmp_path)
     files = TlsFiles(made.server_cert, made.server_key, made.ca)
     expected, text = TlsReloader(files).expires_unix_s, (tmp_path / name).read_text()
-    (tmp_path / name).write_text(text, encoding, newline="\r\n")
+    (tmp_path / name).write_text(text, "utf-8-sig", newline="\r\n")
     assert TlsReloader(files).expires_unix_s == expected

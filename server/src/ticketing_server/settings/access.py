@@ -28,7 +28,7 @@ _BLANKS = re.compile(rb"[ \t]+")
 _QUOTE = re.compile(rb"""["'`]|\xe2\x80[\x98-\x9f]""")
 
 CAUSES = {
-    **{cause: secret_files.CAUSES[cause] for cause in ("utf-16", "nul", "utf-8", "invisible")},
+    **{cause: secret_files.CAUSES[cause] for cause in ("nul", "utf-8", "invisible")},
     "empty": "it contains no rule",
     "name": "it must start with a name of 1 to 32 characters (A-Z a-z 0-9 . _ -) and a space",
     "missing": "there is no prefix after the name; for all keys, write *",
@@ -103,10 +103,8 @@ def _parse_entry(entry: bytes) -> tuple[str, bytes]:
 
 def _ambiguity(prefix: bytes) -> str | None:
     """Return the reason why a prefix could mean two things, if there is one."""
-    text = prefix.decode(errors="replace")
     checks = {
-        "utf-8": text.encode() != prefix,
-        "invisible": INVISIBLE.search(text.replace("\t", " ")),
+        "invisible": INVISIBLE.search(prefix.decode().replace("\t", " ")),
         "space": prefix.endswith((b" ", b"\t")),
         "comment": re.search(rb"(\A|[ \t])#|[ \t](//|;)", prefix),
         "quotes": _QUOTE.match(prefix),

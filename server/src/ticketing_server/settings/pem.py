@@ -1,6 +1,6 @@
 """Finds the certificates or the key in a PEM file. `spec/certificates.toml` has the cases.
 
-OpenSSL silently skips a block that is indented, is UTF-16, follows a byte order mark or has a
+OpenSSL silently skips a block that is indented, isn't UTF-8, follows a byte order mark or has a
 damaged first line. Such a file is therefore tidied before OpenSSL reads it, or refused.
 """
 
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import codecs
+import errno
 import os
 import re
 import ssl
@@ -17,6 +18,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
+
+from ticketing_server.protocol.constants_gen import TLS_FILE_BYTES_MAX
 
 _MARKER = re.compile(rb"-----(BEGIN|END) ([A-Z0-9 .#]+)-----")
 _KEY = re.compile(
@@ -48,11 +51,21 @@ class PemError(Exception):
     """Raised if a certificate or key can't be read. The message omits the file's name."""
 
 
+def read(path: Path) -> bytes:
+    """Return a file's contents. Raise OSError if it can't be read or is too large."""
+    with path.open("rb") as file:
+        content = file.read(TLS_FILE_BYTES_MAX + 1)
+    if len(content) > TLS_FILE_BYTES_MAX:
+        raise OSError(errno.EFBIG, f"it is larger than {TLS_FILE_BYTES_MAX >> 20} MiB")
+    return content
+
+
 def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
     """Return a block for each certificate, in the form that OpenSSL and gRPC read.
 
     There is at least one.
     """
+    _refuse_binary("certificate", content)
     blocks: list[bytes] = []
     for number, label, lines in _blocks(content):
         if label in _BUNDLES:
@@ -74,6 +87,7 @@ def tidy(content: bytes, *, is_chain: bool) -> list[bytes]:
 
 def key(content: bytes) -> bytes:
     """Return a block with a file's first private key, in the form that OpenSSL and gRPC read."""
+    _refuse_binary("private key", content)
     text = _plain(content)
     found = _KEY.search(text)
     if found and not found[1].startswith(b"ENCRYPTED"):
@@ -85,12 +99,23 @@ def key(content: bytes) -> bytes:
     raise PemError(_instead_of("private key", content))
 
 
+def _refuse_binary(wanted: str, content: bytes) -> None:
+    """Raise PemError if a file isn't text, or a part of it isn't.
+
+    Text in UTF-16 or UTF-32 contains NUL. Other bytes between the blocks are harmless, and
+    `openssl pkcs12` writes names there in Latin-1.
+    """
+    if b"-----BEGIN " not in content:
+        for start, text in _BINARY.items():
+            if re.match(_HEADER + start, content, re.DOTALL):
+                part = "-nokeys" if wanted == "certificate" else "-nocerts -nodes"
+                raise PemError(f"{text.format(part)} -in FILE -out NEW.pem")
+    if b"\0" in content:
+        raise PemError("contains NUL, so it is not PEM text; save the file as UTF-8")
+
+
 def _instead_of(wanted: str, content: bytes) -> str:
-    """Say what a file is that lacks a certificate or a private key."""
-    for start, text in _BINARY.items():
-        if re.match(_HEADER + start, content, re.DOTALL):
-            part = "-nokeys" if wanted == "certificate" else "-nocerts -nodes"
-            return f"{text.format(part)} -in FILE -out NEW.pem"
+    """Say what a file contains that lacks a certificate or a private key."""
     with suppress(PemError):
         for _, label, _ in _blocks(content):
             return f"contains no {wanted}, only a {label.decode()} block"
@@ -107,7 +132,7 @@ def _block(label: bytes, lines: list[bytes]) -> bytes:
 def tidied(path: Path, content: bytes, blocks: list[bytes]) -> Iterator[Path]:
     """Yield the path of a file in which OpenSSL finds `blocks`, which come from `content`."""
     padded = b"\n%s\n" % content.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
-    if path.is_file() and all(block in padded for block in blocks):
+    if path.is_file() and _contains_in_order(padded, blocks):
         yield path
         return
     with ExitStack() as stack:
@@ -121,6 +146,11 @@ def tidied(path: Path, content: bytes, blocks: list[bytes]) -> Iterator[Path]:
                 f" {error.strerror}"
             ) from None
         yield copy
+
+
+def _contains_in_order(text: bytes, blocks: list[bytes]) -> bool:
+    at = 0
+    return all((at := text.find(block, at)) >= 0 for block in blocks)
 
 
 def _scratch_file(stack: ExitStack) -> Path:
@@ -143,11 +173,8 @@ def has_revocation_list(content: bytes) -> bool:
 
 
 def _plain(content: bytes) -> bytes:
-    """Return a file's text without byte order marks, and with any UTF-16 in it as ASCII.
-
-    The blocks are ASCII, to which UTF-16 only adds zeros. A bundle may mix the encodings.
-    """
-    return content.translate(None, b"\0\xfe\xff").replace(codecs.BOM_UTF8, b"")
+    """Return a file's text without the byte order marks of the files that it was joined from."""
+    return content.replace(codecs.BOM_UTF8, b"")
 
 
 def _blocks(content: bytes) -> Iterator[tuple[int, bytes, list[bytes]]]:
@@ -156,9 +183,10 @@ def _blocks(content: bytes) -> Iterator[tuple[int, bytes, list[bytes]]]:
     label = b""
     words: list[bytes] = []
     for number, line in enumerate(_plain(content).splitlines(), 1):
-        while marker := _MARKER.search(line):
-            before = line[: marker.start()].strip()
-            line = line[marker.end() :]
+        at = 0
+        for marker in _MARKER.finditer(line):
+            before = line[at : marker.start()].strip()
+            at = marker.end()
             if label:
                 if marker.groups() != (b"END", label):
                     raise PemError(f"line {start}: the block has no END line")
@@ -175,7 +203,7 @@ def _blocks(content: bytes) -> Iterator[tuple[int, bytes, list[bytes]]]:
                 label = marker[2]
                 words = []
         if label:
-            words += line.split()
+            words += line[at:].split()
     if label:
         raise PemError(f"line {start}: the block has no END line")
 

@@ -3,18 +3,17 @@ the clients read too."""
 
 from __future__ import annotations
 
-import codecs
 import re
 import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from ticketing_server.protocol.constants_gen import SECRET_FILE_BYTES_MAX
 from ticketing_server.settings import hints
 
 SECRET_BYTES_MAX = 1_024
 SECRET_BYTES_ADVISED = 16
-_FILE_BYTES_MAX = 1 << 20
 EXACT = b":exact"
 NAME = re.compile(rb"[A-Za-z0-9._-]{1,32}")
 _READABLE_NAME = re.compile(r"(([A-Z]?[a-z]{1,15}|[A-Z]{1,15}|[a-z]?\d{1,8})([._-]|\Z))+")
@@ -27,9 +26,8 @@ _QUOTED = re.compile(rb"""(["'`]).*\1\Z""")
 _CURLY_QUOTE = re.compile(rb"\xe2\x80[\x98-\x9f]")
 
 CAUSES = {
-    "utf-16": "it starts like UTF-16, but is not valid UTF-16; save it as UTF-8",
     "empty": "it contains no secret",
-    "nul": "it must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8",
+    "nul": "it must not contain NUL; save the file as UTF-8",
     "hash": "it could be a comment or a secret; for a comment, put a space after the #",
     "utf-8": "it is not valid UTF-8; save the file as UTF-8",
     "tab": "it contains a tab; put one space between the name and the secret",
@@ -90,15 +88,13 @@ def _entries(data: bytes) -> list[tuple[int, bytes]]:
 
 
 def lines_of(data: bytes) -> list[tuple[int, bytes]]:
-    """Return a file's lines in UTF-8, with their numbers. Raise ValueError if it isn't text."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        try:
-            data = data.decode("utf-16").encode()
-        except UnicodeError:
-            raise ValueError(CAUSES["utf-16"]) from None
-    else:
-        data = data.removeprefix(codecs.BOM_UTF8)
-    lines = list(enumerate(data.splitlines(), start=1))
+    """Return a file's lines, with their numbers. Raise ValueError if it isn't text in UTF-8."""
+    try:
+        text = data.decode("utf-8-sig")
+    except UnicodeError:
+        raise ValueError(CAUSES["utf-8"]) from None
+    # A string would also be split at form feeds and at Unicode's separators.
+    lines = list(enumerate(text.encode().splitlines(), start=1))
     for number, line in lines:
         if b"\0" in line:
             raise ValueError(f"line {number}: {CAUSES['nul']}")
@@ -133,12 +129,10 @@ def _parse_entry(entry: bytes, number: int, *, is_alone: bool) -> tuple[bytes, S
 
 def _ambiguity(entry: bytes, value: bytes, *, is_alone: bool) -> str | None:
     """Return the reason why an entry could mean two secrets, if there is one."""
-    text = entry.decode(errors="replace")
     checks = {
         "hash": entry.startswith(b"#") and not is_alone,
-        "utf-8": text.encode() != entry,
         "tab": b"\t" in entry,
-        "invisible": INVISIBLE.search(text),
+        "invisible": INVISIBLE.search(entry.decode()),
         "space": entry.endswith(b" ") or value.startswith(b" "),
         "comment": any(mark in entry for mark in (b" #", b" // ", b" ; ")),
         "assignment": _ASSIGNMENT.match(entry),
@@ -164,9 +158,9 @@ def read_secret_file(path: Path) -> tuple[Secret, ...]:
 def read_small_file(path: Path) -> bytes:
     """Read a file, raising ValueError if it is too large to be a file of secrets."""
     with path.open("rb") as file:
-        data = file.read(_FILE_BYTES_MAX + 1)
-    if len(data) > _FILE_BYTES_MAX:
-        raise ValueError("it is larger than 1 MiB")
+        data = file.read(SECRET_FILE_BYTES_MAX + 1)
+    if len(data) > SECRET_FILE_BYTES_MAX:
+        raise ValueError(f"it is larger than {SECRET_FILE_BYTES_MAX >> 20} MiB")
     return data
 
 

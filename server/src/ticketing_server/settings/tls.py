@@ -110,18 +110,20 @@ def _load(files: TlsFiles) -> _Loaded:
     # long-lived, so resumption would save little time anyway.
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
-    unfit = _unfit(files, _load_chain(context, files))
-    expires = _expiry("server", files.cert)
+    chain = _load_chain(context, files)
+    unfit = _unfit(files, chain)
+    expires = _expiry("server", chain)
     found = [*unfit.values()]
     if files.client_ca is not None:
-        if pem.has_revocation_list(_load_authorities(context, files)):
+        authorities = _load_authorities(context, files)
+        if pem.has_revocation_list(authorities):
             found.append(
                 f"{files.ca_flag}: {str(files.client_ca)!r} contains a revocation list, which the"
                 " server ignores, so revoked certificates still work; to lock one out, remove its"
                 " authority from the file"
             )
         context.verify_mode = ssl.CERT_REQUIRED
-        expires |= _expiry("client_ca", files.client_ca)
+        expires |= _expiry("client_ca", authorities)
     return _Loaded(context, expires, unfit, found)
 
 
@@ -184,7 +186,7 @@ def _load_authorities(context: ssl.SSLContext, files: TlsFiles) -> bytes:
 
 def _read(flag: str, path: Path) -> bytes:
     try:
-        return path.read_bytes()
+        return pem.read(path)
     except OSError as error:
         raise TlsError(f"{flag}: {str(path)!r} {unreadable(path, error)}") from None
 
@@ -219,18 +221,12 @@ def _reason(error: OSError) -> str:
     return error.strerror or str(error)
 
 
-def _expiry(use: str, path: Path) -> dict[str, float]:
+def _expiry(use: str, content: bytes) -> dict[str, float]:
     """Return the earliest expiry in a file as a Unix timestamp in seconds, under the key `use`."""
     from cryptography import x509
 
-    try:
-        blocks = pem.certificates(path.read_bytes())
-    except pem.PemError as error:
-        raise TlsError(f"{str(path)!r} {error}") from None
-    except OSError as error:
-        raise TlsError(f"{str(path)!r} {unreadable(path, error)}") from None
     ends = []
-    for block in blocks:
+    for block in pem.certificates(content):
         # OpenSSL has accepted the file. The stricter parser must not keep the server from starting.
         with suppress(ValueError, x509.InvalidVersion), warnings.catch_warnings(action="ignore"):
             ends.append(x509.load_der_x509_certificate(block).not_valid_after_utc.timestamp())

@@ -195,19 +195,18 @@ def test_tls_connects_with_the_right_certificates_and_explains_wrong_ones(
     check_tls_options(program, tool, certificates, tmp_path)
 
 
-@pytest.mark.parametrize(("indent", "encoding"), [("", "utf-8"), ("  ", "utf-8"), ("", "utf-16")])
+@pytest.mark.parametrize("indent", ["", "  "])
 def test_both_ends_use_every_certificate_of_an_untidy_file(
     program: list[str],
     tool: Tool,
     certificates: Certificates,
     tmp_path: Path,
     indent: str,
-    encoding: str,
 ) -> None:
     def marked(*parts: Path) -> str:
         path = tmp_path / f"marked-{parts[-1].name}"
         texts = [textwrap.indent(part.read_text(), indent) for part in parts]
-        path.write_text("".join(f"\ufeff{text}" for text in texts), encoding)
+        path.write_text("".join(f"\ufeff{text}" for text in texts), "utf-8")
         return str(path)
 
     c = certificates

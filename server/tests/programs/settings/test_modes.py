@@ -179,7 +179,6 @@ def test_durable_mode_beyond_loopback_needs_no_restart_grace(data: str) -> None:
     ("form", "encoding"),
     [
         ("{}\r\n", "utf-8-sig"),
-        ("{}\r\n", "utf-16"),
         ("# for the console\n\n {} \n", "utf-8"),
         ("default:exact {}", "utf-8"),
     ],

@@ -113,8 +113,7 @@ def test_renewing_gives_the_real_date(run: Run, days: int, warning: str, tmp_pat
         assert not done.stderr
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_an_untidy_authority_renews(run: Run, encoding: str, tmp_path: Path) -> None:
+def test_an_untidy_authority_renews(run: Run, tmp_path: Path) -> None:
     for path in new_authority("ca", timedelta(800)).save(tmp_path, "ca"):
-        path.write_text(textwrap.indent(path.read_text(), "  "), encoding)
+        path.write_text(textwrap.indent(path.read_text(), "  "), "utf-8-sig")
     assert run("certificates", ".", "--host=a", "--renew").returncode == 0

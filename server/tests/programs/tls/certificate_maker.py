@@ -219,6 +219,7 @@ class Certificate:
             "starred": f"{text[:100]}*{text[101:]}",
             "old-label": pem(self.der, "X509 CERTIFICATE"),
             # Bytes above 127 become surrogates, which the test turns back into bytes.
+            "named-in-latin-1": f"friendlyName: Z\udcfcrich\n{text}",
             "utf-16": text.encode("utf-16").decode("ascii", "surrogateescape"),
             "utf-16-be": text.encode("utf-16-be").decode(),
         }[form]

@@ -256,7 +256,7 @@ fn tls(options: &Options, address: &Address) -> Result<Tls, Error> {
 
 /// Read a PEM file. Each is read only once, because it may be a pipe.
 fn read<T>(flag: &str, path: &Path, parse: impl Fn(&[u8]) -> lines::Parsed<T>) -> Result<T, Error> {
-    let parsed = std::fs::read(path)
+    let parsed = pem::read(path)
         .map_err(|error| unreadable(path, &error))
         .and_then(|content| parse(&content));
     parsed.map_err(|why| Exit::Usage.because(format!("{flag}: {} {why}", quoted(path))))
@@ -269,8 +269,7 @@ fn system_authorities() -> Result<Vec<Certificate>, Error> {
         .flat_map(|folder| folder.read_dir())
         .flatten()
         .flatten();
-    let parsed =
-        files.filter_map(|entry| pem::certificates(&std::fs::read(entry.path()).ok()?).ok());
+    let parsed = files.filter_map(|entry| pem::certificates(&pem::read(entry.path()).ok()?).ok());
     let mut trusted = Vec::from_iter(parsed.flatten());
     let usual = || {
         SYSTEM_AUTHORITIES

@@ -8,11 +8,11 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
 use super::error::Checked;
-use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
+use super::lines::{self, cut, is_invisible, is_name, Parsed};
 use super::privileges::{Privilege, Privileged};
 use super::secrets;
 
-const BLANKS: &[u8] = b" \t";
+const BLANKS: &[char] = &[' ', '\t'];
 
 /// One line of an access file. An empty prefix allows all keys.
 #[derive(Clone, PartialEq)]
@@ -211,8 +211,8 @@ pub fn read(path: &Path) -> Checked<Vec<Rule>> {
 fn parse(content: &[u8]) -> Parsed<Vec<Rule>> {
     let mut rules: Vec<Rule> = Vec::new();
     for (line, text) in lines::split(content)? {
-        let entry = skip(&text, BLANKS);
-        if entry.is_empty() || entry.starts_with(b"#") {
+        let entry = text.trim_start_matches(BLANKS);
+        if entry.is_empty() || entry.starts_with('#') {
             continue;
         }
         let (name, prefix) = parse_entry(entry).map_err(|why| format!("line {line}: {why}"))?;
@@ -233,12 +233,12 @@ fn parse(content: &[u8]) -> Parsed<Vec<Rule>> {
     Ok(rules)
 }
 
-fn parse_entry(entry: &[u8]) -> Parsed<(String, &[u8])> {
-    let (word, rest) = cut(entry, b" ");
-    let exact = word.strip_suffix(b":exact");
+fn parse_entry(entry: &str) -> Parsed<(String, &[u8])> {
+    let (word, rest) = cut(entry, &[' ']);
+    let exact = word.strip_suffix(":exact");
     let (name, mut prefix) = match (exact, cut(entry, BLANKS)) {
         (Some(name), _) => (name, rest.unwrap_or_default()),
-        (None, (name, rest)) => (name, skip(rest.unwrap_or_default(), BLANKS)),
+        (None, (name, rest)) => (name, rest.unwrap_or_default().trim_start_matches(BLANKS)),
     };
     if !is_name(name) {
         return Err(
@@ -255,7 +255,7 @@ fn parse_entry(entry: &[u8]) -> Parsed<(String, &[u8])> {
                 "{why}. To use a prefix exactly as it is written, write `NAME:exact PREFIX`"
             ));
         }
-        prefix = prefix.strip_suffix(b"*").unwrap_or(prefix);
+        prefix = prefix.strip_suffix('*').unwrap_or(prefix);
     }
     if prefix.len() > KEY_BYTES_MAX {
         return Err(format!(
@@ -263,15 +263,12 @@ fn parse_entry(entry: &[u8]) -> Parsed<(String, &[u8])> {
             prefix.len()
         ));
     }
-    Ok((String::from_utf8_lossy(name).into(), prefix))
+    Ok((name.into(), prefix.as_bytes()))
 }
 
 /// Return the reason why a prefix could mean two things, if there is one.
-fn ambiguity(prefix: &[u8]) -> Option<&'static str> {
-    let Ok(text) = std::str::from_utf8(prefix) else {
-        return Some("it is not valid UTF-8; save the file as UTF-8");
-    };
-    let text = text.replace('\t', " ");
+fn ambiguity(prefix: &str) -> Option<&'static str> {
+    let text = prefix.replace('\t', " ");
     let checks = [
         (
             text.contains(is_invisible),
@@ -294,7 +291,7 @@ fn ambiguity(prefix: &[u8]) -> Option<&'static str> {
             "a secret has only one prefix, without spaces or commas",
         ),
         (
-            prefix[..prefix.len() - 1].contains(&b'*'),
+            prefix.strip_suffix('*').unwrap_or(prefix).contains('*'),
             "a * can only stand alone, or once at the end of a prefix",
         ),
     ];

@@ -3,9 +3,9 @@
 use std::io::Read;
 use std::path::Path;
 
-use super::error::{wrong, Checked, SettingsError};
+use ticketing_table::constants_gen::SECRET_FILE_BYTES_MAX;
 
-const FILE_BYTES_MAX: usize = 1 << 20;
+use super::error::{wrong, Checked, SettingsError};
 
 /// A value, or the reason why the contents of a file are refused.
 pub type Parsed<T> = Result<T, String>;
@@ -15,11 +15,14 @@ pub fn read(path: &Path) -> Checked<Vec<u8>> {
     let mut content = Vec::new();
     let file = std::fs::File::open(path);
     match file.and_then(|file| {
-        file.take(FILE_BYTES_MAX as u64 + 1)
+        file.take(SECRET_FILE_BYTES_MAX as u64 + 1)
             .read_to_end(&mut content)
     }) {
         Err(error) => Err(SettingsError::unreadable(path, &error)),
-        Ok(bytes) if bytes > FILE_BYTES_MAX => Err(wrong!("it is larger than 1 MiB")),
+        Ok(bytes) if bytes > SECRET_FILE_BYTES_MAX => Err(wrong!(
+            "it is larger than {} MiB",
+            SECRET_FILE_BYTES_MAX >> 20
+        )),
         Ok(_) => Ok(content),
     }
 }
@@ -31,56 +34,32 @@ pub fn refusal(called: &str, path: &Path, holds: &str, error: SettingsError) -> 
     })
 }
 
-/// Return a file's lines in UTF-8, with their numbers.
-pub fn split(content: &[u8]) -> Parsed<Vec<(usize, Vec<u8>)>> {
-    let content = decode(content)
-        .ok_or("it starts like UTF-16, but is not valid UTF-16; save it as UTF-8")?;
-    let lines = content
-        .split(|byte| *byte == b'\n')
-        .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-    let numbered = (1..).zip(lines.flat_map(|line| line.split(|byte| *byte == b'\r')));
-    let checked = numbered.map(|(number, line)| match line.contains(&0) {
+/// Return a file's lines, with their numbers.
+pub fn split(content: &[u8]) -> Parsed<Vec<(usize, &str)>> {
+    let text = std::str::from_utf8(content)
+        .map_err(|_| "it is not valid UTF-8; save the file as UTF-8")?;
+    let lines = text.strip_prefix('\u{FEFF}').unwrap_or(text).lines();
+    let numbered = (1..).zip(lines.flat_map(|line| line.split('\r')));
+    let checked = numbered.map(|(number, line)| match line.contains('\0') {
         true => Err(format!(
-            "line {number}: it must not contain NUL; if the file is UTF-16 or UTF-32, save \
-             it as UTF-8"
+            "line {number}: it must not contain NUL; save the file as UTF-8"
         )),
-        false => Ok((number, line.to_vec())),
+        false => Ok((number, line)),
     });
     checked.collect()
 }
 
-fn decode(content: &[u8]) -> Option<Vec<u8>> {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match content {
-        [0xFF, 0xFE, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => (rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => return Some(rest.to_vec()),
-    };
-    let units: Option<Vec<u16>> = rest
-        .chunks(2)
-        .map(|pair| pair.try_into().ok().map(unit))
-        .collect();
-    String::from_utf16(&units?).ok().map(String::into_bytes)
-}
-
-/// Return the text without any of these bytes at its start.
-pub fn skip<'a>(text: &'a [u8], leading: &[u8]) -> &'a [u8] {
-    &text[text
-        .iter()
-        .take_while(|byte| leading.contains(byte))
-        .count()..]
-}
-
-/// Split the text at the first of these bytes.
-pub fn cut<'a>(text: &'a [u8], separators: &[u8]) -> (&'a [u8], Option<&'a [u8]>) {
-    let mut parts = text.splitn(2, |byte| separators.contains(byte));
+/// Split the text at the first of these characters.
+pub fn cut<'a>(text: &'a str, separators: &[char]) -> (&'a str, Option<&'a str>) {
+    let mut parts = text.splitn(2, separators);
     (parts.next().unwrap_or_default(), parts.next())
 }
 
-pub fn is_name(name: &[u8]) -> bool {
+pub fn is_name(name: &str) -> bool {
     (1..=32).contains(&name.len())
         && name
-            .iter()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter))
 }
 
 pub fn is_invisible(letter: char) -> bool {

@@ -8,7 +8,7 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::SECRET_BYTES_WARN;
 
 use super::error::{wrong, Checked};
-use super::lines::{self, cut, is_invisible, is_name, skip, Parsed};
+use super::lines::{self, cut, is_invisible, is_name, Parsed};
 
 const ADVISED_BYTES: usize = SECRET_BYTES_WARN as usize;
 const EXACT_HINT: &str = ". To use a secret exactly as it is written, write `NAME:exact SECRET`";
@@ -36,8 +36,8 @@ pub fn read(path: &Path) -> Checked<Vec<Secret>> {
 
 /// Return the bearer token that a file contains.
 pub fn read_token(path: &Path) -> Checked<Secret> {
-    let lines = lines::split(&lines::read(path)?)?;
-    let entries = entries(&lines)?;
+    let content = lines::read(path)?;
+    let entries = entries(&content)?;
     if let Some((number, _)) = entries.get(1) {
         return Err(wrong!(
             "line {number}: the file must contain only one token"
@@ -46,7 +46,7 @@ pub fn read_token(path: &Path) -> Checked<Secret> {
     // A token has no white space, so any around it can't belong to it.
     let (number, entry) = entries[0];
     match parse_entry(entry.trim_ascii(), number, true) {
-        Ok((b"default", token)) if fits_header(&token.value) => Ok(token),
+        Ok(("default", token)) if fits_header(&token.value) => Ok(token),
         Ok(_) => Err(wrong!("line {number}: this is not a valid token")),
         Err(why) => Err(wrong!(
             "line {number}: {}",
@@ -61,11 +61,11 @@ pub fn fits_header(value: &[u8]) -> bool {
 }
 
 /// Return the lines that are neither blank nor comments, of which there is at least one.
-fn entries(lines: &[(usize, Vec<u8>)]) -> Parsed<Vec<(usize, &[u8])>> {
-    let entries: Vec<_> = lines
-        .iter()
+fn entries(content: &[u8]) -> Parsed<Vec<(usize, &str)>> {
+    let entries: Vec<_> = lines::split(content)?
+        .into_iter()
         .filter(|(_, line)| is_entry(line))
-        .map(|(number, line)| (*number, skip(line, b" ")))
+        .map(|(number, line)| (number, line.trim_start_matches(' ')))
         .collect();
     if entries.is_empty() {
         return Err("it contains no secret".into());
@@ -74,8 +74,7 @@ fn entries(lines: &[(usize, Vec<u8>)]) -> Parsed<Vec<(usize, &[u8])>> {
 }
 
 pub fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
-    let lines = lines::split(content)?;
-    let entries = entries(&lines)?;
+    let entries = entries(content)?;
     let mut names = HashSet::new();
     let secrets = entries.iter().map(|&(number, entry)| {
         let twice =
@@ -93,20 +92,20 @@ pub fn parse(content: &[u8]) -> Parsed<Vec<Secret>> {
 }
 
 /// Whether a line is neither blank nor a comment.
-fn is_entry(line: &[u8]) -> bool {
-    let text = skip(line, b" \t");
-    let is_comment = text.starts_with(b"#") && (text.contains(&b' ') || text.contains(&b'\t'));
-    !is_comment && !skip(text, b"#").is_empty()
+fn is_entry(line: &str) -> bool {
+    let text = line.trim_start_matches([' ', '\t']);
+    let is_comment = text.starts_with('#') && text.contains([' ', '\t']);
+    !is_comment && !text.trim_start_matches('#').is_empty()
 }
 
 /// Return an entry's name as it is written, and its secret.
-fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Secret)> {
-    let (word, rest) = cut(entry, b" ");
-    let exact = word.strip_suffix(b":exact");
+fn parse_entry(entry: &str, number: usize, is_alone: bool) -> Parsed<(&str, Secret)> {
+    let (word, rest) = cut(entry, &[' ']);
+    let exact = word.strip_suffix(":exact");
     let (name, value) = match (exact, rest) {
         (Some(name), _) => (name, rest.unwrap_or_default()),
         (None, Some(value)) => (word, value),
-        (None, None) => (&b"default"[..], entry),
+        (None, None) => ("default", entry),
     };
     if let (None, Some(why)) = (exact, ambiguity(entry, value, is_alone)) {
         return Err(format!("{why}{EXACT_HINT}"));
@@ -117,10 +116,10 @@ fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Se
                 .into(),
         );
     }
-    let mut secret = Secret::new(&String::from_utf8_lossy(name), value)?;
+    let mut secret = Secret::new(name, value.as_bytes())?;
     if exact.is_none() && rest.is_some() {
         // In `hunter2 for production`, the first word is the secret, and the rest is a note.
-        let may_be_note = value.len() < ADVISED_BYTES || value.contains(&b' ');
+        let may_be_note = value.len() < ADVISED_BYTES || value.contains(' ');
         let is_long = name.len() >= ADVISED_BYTES;
         if may_be_note && is_long {
             let why =
@@ -135,40 +134,38 @@ fn parse_entry(entry: &[u8], number: usize, is_alone: bool) -> Parsed<(&[u8], Se
 }
 
 /// Return the reason why an entry could mean two secrets, if there is one.
-fn ambiguity(entry: &[u8], secret: &[u8], is_alone: bool) -> Option<&'static str> {
-    if entry.starts_with(b"#") && !is_alone {
+fn ambiguity(entry: &str, secret: &str, is_alone: bool) -> Option<&'static str> {
+    if entry.starts_with('#') && !is_alone {
         return Some("it could be a comment or a secret; for a comment, put a space after the #");
     }
-    let Ok(text) = std::str::from_utf8(entry) else {
-        return Some("it is not valid UTF-8; save the file as UTF-8");
-    };
-    let is_quoted =
-        |text: &[u8]| matches!(text, [first @ (b'"' | b'\'' | b'`'), .., last] if first == last);
+    let is_quoted = |text: &str| matches!(text.as_bytes(), [first @ (b'"' | b'\'' | b'`'), .., last] if first == last);
     let checks = [
         (
-            text.contains('\t'),
+            entry.contains('\t'),
             "it contains a tab; put one space between the name and the secret",
         ),
         (
-            text.contains(is_invisible),
+            entry.contains(is_invisible),
             "it contains an invisible character, such as a no-break space; remove it",
         ),
         (
-            text.ends_with(' ') || secret.starts_with(b" "),
+            entry.ends_with(' ') || secret.starts_with(' '),
             "there is an extra space before or after the secret; remove it",
         ),
         (
-            [" #", " // ", " ; "].iter().any(|mark| text.contains(mark)),
+            [" #", " // ", " ; "]
+                .iter()
+                .any(|mark| entry.contains(mark)),
             "it seems to end with a comment; put the comment on a line that starts with `# `",
         ),
         (
-            is_assignment(text),
+            is_assignment(entry),
             "it looks like the assignment of a variable; write only the secret",
         ),
         (
             is_quoted(entry)
                 || is_quoted(secret)
-                || matches!(secret, [0xE2, 0x80, 0x98..=0x9F, ..]),
+                || secret.starts_with(|letter| matches!(letter, '\u{2018}'..='\u{201F}')),
             "the secret is in quotes; remove them",
         ),
     ];

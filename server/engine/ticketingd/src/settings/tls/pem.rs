@@ -1,9 +1,14 @@
 //! Finds every block in a PEM file, or says why it can't. rustls's own reader silently skips a
-//! block that is indented, is UTF-16 or follows a byte order mark. `spec/certificates.toml` has the
-//! cases.
+//! block that is indented, isn't UTF-8 or follows a byte order mark. `spec/certificates.toml` has
+//! the cases.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use ticketing_table::constants_gen::TLS_FILE_BYTES_MAX;
 
 use super::certificate::Certificate;
 use crate::settings::lines::Parsed;
@@ -26,8 +31,26 @@ impl Block {
     }
 }
 
+/// Return a file's contents, unless it is too large.
+pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    let limit = TLS_FILE_BYTES_MAX as u64;
+    let mut content = Vec::new();
+    if File::open(path)?
+        .take(limit + 1)
+        .read_to_end(&mut content)? as u64
+        > limit
+    {
+        return Err(io::Error::other(format!(
+            "it is larger than {} MiB",
+            limit >> 20
+        )));
+    }
+    Ok(content)
+}
+
 /// Return a file's certificates, of which there is at least one.
 pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
+    refuse_binary("certificate", content)?;
     let mut found = Vec::new();
     for block in blocks(content)? {
         let Block { line, label, .. } = &block;
@@ -55,6 +78,7 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
 
 /// Return a file's first private key.
 pub fn key(content: &[u8]) -> Parsed<PrivateKeyDer<'static>> {
+    refuse_binary("private key", content)?;
     let block = blocks(content)?
         .into_iter()
         .find(|block| block.label.ends_with("PRIVATE KEY"));
@@ -68,8 +92,32 @@ pub fn key(content: &[u8]) -> Parsed<PrivateKeyDer<'static>> {
     })
 }
 
-/// Say what a file is that lacks a certificate or a private key.
+/// Say what a file contains that lacks a certificate or a private key.
 fn instead_of(wanted: &str, content: &[u8]) -> String {
+    let first = blocks(content).into_iter().flatten().next();
+    let only = first.map_or(String::new(), |block| {
+        format!(", only a {} block", block.label)
+    });
+    format!("contains no {wanted}{only}")
+}
+
+/// Refuse a file that isn't text, or of which a part isn't.
+///
+/// Text in UTF-16 or UTF-32 contains NUL. Other bytes between the blocks are harmless, and
+/// `openssl pkcs12` writes names there in Latin-1.
+fn refuse_binary(wanted: &str, content: &[u8]) -> Parsed<()> {
+    let has_block = String::from_utf8_lossy(content).contains("-----BEGIN ");
+    match binary_format(wanted, content) {
+        Some(why) if !has_block => Err(why),
+        _ if content.contains(&0) => {
+            Err("contains NUL, so it is not PEM text; save the file as UTF-8".into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Say which binary format a file has, and how to convert it.
+fn binary_format(wanted: &str, content: &[u8]) -> Option<String> {
     let key = ("a private key in DER format", "pkey -inform DER");
     let (kind, command) =
         match inside_sequence(content).map(|outer| (outer, inside_sequence(outer))) {
@@ -83,15 +131,11 @@ fn instead_of(wanted: &str, content: &[u8]) -> String {
                 "a PKCS #7 file in DER format",
                 "pkcs7 -inform DER -print_certs",
             ),
-            _ => {
-                let first = blocks(content).into_iter().flatten().next();
-                let only = first.map_or(String::new(), |block| {
-                    format!(", only a {} block", block.label)
-                });
-                return format!("contains no {wanted}{only}");
-            }
+            _ => return None,
         };
-    format!("is {kind}, not PEM; convert it with: openssl {command} -in FILE -out NEW.pem")
+    Some(format!(
+        "is {kind}, not PEM; convert it with: openssl {command} -in FILE -out NEW.pem"
+    ))
 }
 
 /// Return what follows the header of an ASN.1 sequence. Windows and Java may leave the length open.
@@ -107,15 +151,7 @@ pub fn has_revocation_list(content: &[u8]) -> bool {
 }
 
 fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
-    // The blocks are ASCII, to which UTF-16 only adds zeros and its mark. A bundle may mix the
-    // encodings.
-    let content = Vec::from_iter(
-        content
-            .iter()
-            .copied()
-            .filter(|byte| !matches!(byte, 0 | 0xFE | 0xFF)),
-    );
-    let text = String::from_utf8_lossy(&content)
+    let text = String::from_utf8_lossy(content)
         .replace('\u{FEFF}', "")
         .replace("\r\n", "\n");
     let unended = |block: Block| Err(format!("line {}: the block has no END line", block.line));
@@ -160,16 +196,13 @@ fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
 /// and the text after it.
 fn marker(text: &str) -> Option<(&str, bool, &str, &str)> {
     text.match_indices('-').find_map(|(at, _)| {
-        let (word, rest) = text[at..].strip_prefix(DASHES)?.split_once(' ')?;
+        let rest = text[at..].strip_prefix(DASHES)?;
+        let end = rest.strip_prefix("END ");
+        let rest = end.or_else(|| rest.strip_prefix("BEGIN "))?;
         let (label, after) = rest.split_once(DASHES)?;
         let is_label = label
             .bytes()
             .all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'.' | b'#'));
-        (matches!(word, "BEGIN" | "END") && is_label).then_some((
-            &text[..at],
-            word == "END",
-            label,
-            after,
-        ))
+        is_label.then_some((&text[..at], end.is_some(), label, after))
     })
 }
