@@ -1,6 +1,7 @@
 # docker build -f deploy/Dockerfile -t ticketing-server:1.1.0 server
 #
-# You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volume.
+# You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volumes.
+# It needs TICKETING_SECRET (or a secret file), and either TLS or TICKETING_ALLOW_PLAINTEXT=on.
 FROM rust:1.95-slim-trixie AS rust
 
 # Unlike the slim image, this one has the linker that Rust needs.
@@ -20,19 +21,21 @@ COPY engine/sim /source/engine/sim
 COPY engine/ticketingd /source/engine/ticketingd
 RUN python -m venv --without-pip /opt/ticketing \
     && pip --python /opt/ticketing/bin/python install --no-cache-dir /source/engine
-# With EXTRAS=fast, the image is smaller, but does not support --admin-listen and ticketing-admin.
-ARG EXTRAS=fast,admin
 COPY pyproject.toml README.md /source/
 COPY src /source/src
-RUN pip --python /opt/ticketing/bin/python install --no-cache-dir "/source[$EXTRAS]"
+RUN pip --python /opt/ticketing/bin/python install --no-cache-dir "/source[fast,admin]"
 
 FROM python:3.13-slim-trixie
 COPY --from=build /opt/ticketing /opt/ticketing
-RUN install -d -o 10001 -g 10001 /var/lib/ticketing
-VOLUME /var/lib/ticketing
+# The container may run as another user. The admin socket itself is open only to the server's user.
+RUN install -d -o 10001 -g 10001 /var/lib/ticketing \
+    && install -d -m 1777 /run/ticketing
+# As a volume, the socket's folder is writable even if the root is read-only.
+VOLUME /var/lib/ticketing /run/ticketing
 ENV PATH=/opt/ticketing/bin:$PATH \
     TICKETING_LISTEN=0.0.0.0:5225 \
     TICKETING_HTTP_LISTEN=0.0.0.0:5228 \
+    TICKETING_ADMIN_LISTEN=unix:/run/ticketing/admin.sock \
     TICKETING_DATA_DIR=/var/lib/ticketing/data
 EXPOSE 5225 5227 5228
 USER 10001:10001

@@ -33,11 +33,12 @@ def test_the_manuals_container_has_a_backup_and_returns_with_docker(
     host: Machine, client_host: ClientHost
 ) -> None:
     (start,) = blocks("install.md#in-a-container")
+    start = start.replace("docker run", "docker run --read-only")
     secret = host.run(f"{start}echo $TICKETING_SECRET").splitlines()[-1]
     client = client_of(client_host, host, secret, 5225)
     client.take("held")
     host.run("docker exec ticketing /ticketingd health")
-    host.run(command_in_text(r"\(umask 077; docker exec ") + "; test -s backup.snap")
+    host.run(command_in_text(r"\(umask 077; docker exec ") + "; test -s ~/ticketing.snap")
 
     host.run("systemctl restart docker")
     running = "docker inspect --format '{{.State.Running}}' ticketing"
@@ -47,7 +48,7 @@ def test_the_manuals_container_has_a_backup_and_returns_with_docker(
     host.run("mkdir mounted")
     start = (
         "docker run --pull never --volume ./mounted:/var/lib/ticketing"
-        f" ticketingd:{current()} --listen 127.0.0.1:5225 --data-dir /var/lib/ticketing/data"
+        f" ticketingd:{current()} --listen 127.0.0.1:5225"
     )
     assert "for the user 10001" in host.run(start, code=4)
     host.run(f"chown 10001 mounted; {start.replace('run', 'run --detach', 1)}")
@@ -62,7 +63,7 @@ def test_compose_restores_a_backup_with_only_its_image(
     secret = host.run("sed -n 's/^TICKETING_SECRET=//p' deploy/.env")
     client = client_of(client_host, host, secret, 5225)
     token = client.take("first")
-    assert host.run(f"cd deploy; {backup}stat -c %a backup.snap").endswith("600")
+    assert host.run(f"cd deploy; {backup}stat -c %a ~/ticketing.snap").endswith("600")
     assert "restored: 1 tickets" in host.run(f"cd deploy; {choose_grace_and_token(token)}{restore}")
     assert client.take("second") > token
     client.expect_held("first")

@@ -35,6 +35,8 @@ START_TIMEOUT_S = 60 * TIME_SCALE
 STOP_TIMEOUT_S = START_TIMEOUT_S / 2
 REFERENCE, TICKETINGD = "ticketing-server", "ticketingd"
 IMAGES = {REFERENCE: "Dockerfile", TICKETINGD: "Dockerfile.ticketingd"}
+WRITABLE, SOCKETS = "/var/lib/ticketing", "/run/ticketing"
+ADMIN_SOCKET = f"unix:{SOCKETS}/admin.sock"
 
 put_on_path()
 
@@ -63,11 +65,16 @@ class Container:
     http_port: int = 5228
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
+    @property
+    def sockets(self) -> Path:
+        """The folder that stands in for the container's `/run/ticketing`."""
+        return self.log.with_name(f"{self.log.name}.run")
+
     def translate(self, text: str) -> str:
         """Replace names, addresses and directories in `text` with their local equivalents."""
         # The servers share this machine, so none of them can listen on all IPv6 addresses.
         text = re.sub(r",\[::\]:\d+", "", text)
-        replaced = {**self.replaced, "0.0.0.0": self.address}
+        replaced = {SOCKETS: str(self.sockets), **self.replaced, "0.0.0.0": self.address}
         longest_first = sorted(replaced, key=len, reverse=True)
         names = "|".join(map(re.escape, longest_first))
         pattern = rf"(?<![\w.])({names})(?![\w.-]|://)"
@@ -75,10 +82,42 @@ class Container:
 
     def variables(self) -> dict[str, str]:
         """Return the environment of the container's processes."""
+        self.sockets.mkdir(exist_ok=True)
         given = {name: self.translate(text) for name, text in self.environment.items()}
         # The image's PATH lists directories that don't exist on this machine.
         given.pop("PATH", None)
         return {**clean_environment(), **given}
+
+    def refusal(self) -> str:
+        """Return why the server refuses its settings, or "" if it accepts them.
+
+        A server that other machines can reach has stricter rules. The addresses therefore stay as
+        the file has them, and nothing listens.
+        """
+        addresses = {
+            name: text
+            for name, text in self.environment.items()
+            if name.endswith(("_LISTEN", "_CLUSTER")) and not text.startswith("unix:")
+        }
+        done = subprocess.run(
+            [local_program(self.command[0]), "--check-files"],
+            env=self.variables() | addresses,
+            capture_output=True,
+            text=True,
+            timeout=START_TIMEOUT_S,
+            check=False,
+        )
+        return done.stderr if done.returncode else ""
+
+    def admin(self, *words: str) -> bytes:
+        """Run the image's admin command as `docker exec` does, and return its output."""
+        is_daemon = Path(self.command[0]).name == TICKETINGD
+        program, *before = (TICKETINGD, "admin") if is_daemon else ("ticketing-admin",)
+        return subprocess.check_output(
+            [local_program(program), *before, *words],
+            env=self.variables() | {"TICKETING_ADMIN_ADDRESS": self.translate(ADMIN_SOCKET)},
+            timeout=START_TIMEOUT_S,
+        )
 
     def start(self) -> None:
         """Start the server without waiting for it to be ready."""
@@ -163,6 +202,7 @@ def expect_tickets_to_survive_swaps(
         containers = containers_of(image)
         assert {Path(each.command[0]).name for each in containers} == {image}
         url = f"ticketing://{containers[0].address}:5225"
+        assert {each.refusal() for each in containers} == {""}
         with running(containers):
             assert all(map(is_healthy, containers))
             assert [key for key in held if is_granted(url, secret, key)] == []

@@ -17,10 +17,13 @@ import pytest
 import ticketing.sync
 import yaml
 from containers import (
+    ADMIN_SOCKET,
     DEPLOY,
     IMAGES,
     REFERENCE,
+    SOCKETS,
     TICKETINGD,
+    WRITABLE,
     Container,
     dockerfile,
     expect_lock,
@@ -42,17 +45,15 @@ SECRETS = {
     "TICKETING_CLUSTER_SECRET": "what-the-nodes-of-a-test-know",
 }
 SECRET = SECRETS["TICKETING_SECRET"]
-WRITABLE = "/var/lib/ticketing"
+NO_PAUSE = {"TICKETING_RESTART_GRACE": "0s"}
+COMPOSE_FILES = ["compose.yaml", "compose.cluster.yaml"]
 
 
 def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -> list[Container]:
     """Return a Compose file's containers, with names and ports mapped to local addresses."""
     text = (DEPLOY / name).read_text()
     text = re.sub(r"\$\{(\w+):\?[^}]*\}", lambda found: SECRETS[found[1]], text)
-    text = re.sub(
-        r"\$\{(\w+):-([^}]*)\}\n", lambda found: f"'{chosen.get(found[1], found[2])}'\n", text
-    )
-    text = re.sub(r"\$\{\w+:\+([^}]*)\}\n", r"\1\n" if image == TICKETINGD else "''\n", text)
+    text = re.sub(r"\$\{(\w+):-([^}]*)\}", lambda found: chosen.get(found[1], found[2]), text)
     services = yaml.safe_load(text)["services"]
     addresses = dict(zip(services, loopback_addresses(len(services)), strict=True))
     published = {}
@@ -66,62 +67,56 @@ def composed(name: str, tmp_path: Path, image: str = REFERENCE, **chosen: str) -
         assert volume.partition(":")[2] == WRITABLE
         assert given["read_only"] is True
         (tmp_path / service).mkdir(exist_ok=True)
-        own = {
-            f"{WRITABLE}/data": str(tmp_path / service / "data"),
-            "127.0.0.1:5229": f"{addresses[service]}:5229",
-        }
         found.append(
             Container(
                 service,
                 addresses[service],
                 image_command(image),
                 image_environment(image) | given["environment"],
-                {**published, **addresses, **own},
+                {**published, **addresses, WRITABLE: str(tmp_path / service)},
                 tmp_path / f"{service}.log",
             )
         )
     return found
 
 
-def test_the_image_writes_only_where_its_user_may() -> None:
-    image = dockerfile()
-    (user,) = image["USER"]
+def test_both_images_keep_their_tickets_and_their_admin_socket_in_volumes() -> None:
+    """Only volumes are writable if the root is read-only."""
+    reference, daemon = dockerfile(REFERENCE), dockerfile(TICKETINGD)
+    for name in ("USER", "VOLUME", "EXPOSE"):
+        assert daemon[name] == reference[name]
+    assert daemon["VOLUME"] == [f"{WRITABLE} {SOCKETS}"]
+    (user,) = daemon["USER"]
     owner = user.partition(":")[0]
     assert int(owner) > 0
-    assert image["VOLUME"] == [WRITABLE]
-    assert f"install -d -o {owner} -g {owner} {WRITABLE}" in image["RUN"]
-    assert Path(image_environment()["TICKETING_DATA_DIR"]).parent == Path(WRITABLE)
-
-
-def test_the_image_of_ticketingd_has_the_same_folder_but_defaults_to_memory() -> None:
-    image, reference = dockerfile(TICKETINGD), dockerfile()
-    for name in ("USER", "VOLUME", "EXPOSE"):
-        assert image[name] == reference[name]
-    assert f"--from=build --chown={image['USER'][0]} /empty {WRITABLE}" in image["COPY"]
-    listen = {"TICKETING_LISTEN", "TICKETING_HTTP_LISTEN"}
-    assert set(image_environment(TICKETINGD)) == {"PATH", "STATE_DIRECTORY", *listen}
-    assert image_environment(TICKETINGD)["STATE_DIRECTORY"] == WRITABLE
+    assert f"install -d -o {owner} -g {owner} {WRITABLE}" in reference["RUN"][0]
+    assert f"--from=build --chown={user} /empty {WRITABLE}" in daemon["COPY"]
+    for image in IMAGES:
+        assert image_environment(image)["TICKETING_DATA_DIR"] == f"{WRITABLE}/data"
+        assert image_environment(image)["TICKETING_ADMIN_LISTEN"] == ADMIN_SOCKET
     assert "/" in image_environment(TICKETINGD)["PATH"].split(":")
 
 
-@pytest.mark.parametrize("chosen", ["", f"TICKETING_PROGRAM={TICKETINGD}"])
-@pytest.mark.parametrize("name", ["compose.yaml", "compose.cluster.yaml"])
-def test_compose_builds_the_chosen_server_and_keeps_the_data_directory(
+@pytest.mark.parametrize("chosen", ["", *IMAGES])
+@pytest.mark.parametrize("name", COMPOSE_FILES)
+def test_compose_builds_ticketingd_or_the_chosen_server(
     name: str, chosen: str, tmp_path: Path
 ) -> None:
     if shutil.which("docker-compose") is None:
         pytest.skip("docker-compose is missing, which `./nox -s toolchains` installs")
-    (file := tmp_path / ".env").write_text("\n".join([*map("=".join, SECRETS.items()), chosen]))
+    given = SECRETS | ({"TICKETING_PROGRAM": chosen} if chosen else {})
+    (file := tmp_path / ".env").write_text("\n".join(map("=".join, given.items())))
     words = ["--env-file", file, "--file", DEPLOY / name, "config", "--format=json"]
-    image = TICKETINGD if chosen else REFERENCE
-    for each in json.loads(subprocess.check_output(["docker-compose", *words]))[
-        "services"
-    ].values():
-        assert each["build"]["dockerfile"] == f"../deploy/{IMAGES[image]}"
+    model = json.loads(subprocess.check_output(["docker-compose", *words]))
+    image = chosen or TICKETINGD
+    for each in model["services"].values():
+        build = Path(each["build"]["context"], each["build"]["dockerfile"])
+        assert build.samefile(DEPLOY / IMAGES[image])
         assert each.get("image") in (None, f"{image}:{__version__}")
         data = each["environment"]["TICKETING_DATA_DIR"]
         assert data == image_environment()["TICKETING_DATA_DIR"]
-        assert each["environment"]["TICKETING_ADMIN_LISTEN"] == ("127.0.0.1:5229" if chosen else "")
+        # The files choose plain text, so no port may be open to other machines.
+        assert {port["host_ip"] for port in each["ports"]} == {"127.0.0.1"}
 
 
 def test_the_build_stage_has_every_member_of_the_rust_workspace() -> None:
@@ -139,10 +134,8 @@ def test_the_build_stage_installs_the_compiled_table(tmp_path: Path) -> None:
     stage = text.partition(" AS build\n")[2].partition("\nFROM ")[0]
     stage = re.sub(r"(?<=[ \"])/(source|opt)\b", rf"{tmp_path}/\1", stage)
     environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    for name, rest in re.findall(r"^(ARG|COPY|RUN) (?!--from)(.*)", stage, re.MULTILINE):
-        if name == "ARG":
-            environment[rest.partition("=")[0]] = rest.partition("=")[2]
-        elif name == "RUN":
+    for name, rest in re.findall(r"^(COPY|RUN) (?!--from)(.*)", stage, re.MULTILINE):
+        if name == "RUN":
             subprocess.run(["sh", "-c", rest], env=environment, check=True)
         else:
             *sources, target = rest.split()
@@ -184,7 +177,7 @@ def test_secrets_and_keys_stay_private_and_out_of_git(tmp_path: Path) -> None:
         files.add(new)
         assert new.stat().st_mode & 0o777 == 0o600
         given = {line.partition("=")[0] for line in new.read_text().splitlines()}
-        assert given == set(re.findall(r"\$\{(\w+):[?+]", text))
+        assert given == set(re.findall(r"\$\{(\w+):\?", text))
     (name,) = re.findall(r"ticketingd certificates (\S+)", (DEPLOY / "kubernetes.yaml").read_text())
     (tmp_path / name).mkdir()
     (tmp_path / name / "ca.key").touch()
@@ -194,16 +187,37 @@ def test_secrets_and_keys_stay_private_and_out_of_git(tmp_path: Path) -> None:
     assert done.stdout.split() == ["??", ".gitignore"]
 
 
+@pytest.mark.parametrize("name", COMPOSE_FILES)
+def test_a_backup_is_private_and_outside_the_clone(name: str, tmp_path: Path) -> None:
+    (command,) = re.findall(r"(?m)^#   (.* admin snapshot .*)", (DEPLOY / name).read_text())
+    (clone := tmp_path / "clone").mkdir()
+    script = f"umask 022; docker() {{ :; }}; compose() {{ :; }}; HOME={tmp_path}; {command}"
+    subprocess.run(["bash", "-eu", "-c", script], cwd=clone, check=True)
+    assert list(clone.iterdir()) == []
+    (backup,) = tmp_path.glob("*.snap")
+    assert backup.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("image", IMAGES)
+def test_compose_takes_a_backup_through_the_admin_socket(image: str, tmp_path: Path) -> None:
+    (server,) = composed("compose.yaml", tmp_path, image)
+    with running([server]):
+        assert server.admin("snapshot", "-")
+
+
 def test_compose_runs_one_server_whose_tickets_survive_a_swap_of_the_image(tmp_path: Path) -> None:
     for image in IMAGES:
         (server,) = composed("compose.yaml", tmp_path, image)
         assert not is_healthy(server)
         assert server.translate("127.0.0.1:5225") == f"{server.address}:5225"
-    expect_tickets_to_survive_swaps(lambda image: composed("compose.yaml", tmp_path, image), SECRET)
+    expect_tickets_to_survive_swaps(
+        lambda image: composed("compose.yaml", tmp_path, image, **NO_PAUSE), SECRET
+    )
 
 
 def test_compose_runs_a_cluster_that_the_host_reaches(tmp_path: Path) -> None:
-    nodes = composed("compose.cluster.yaml", tmp_path, TICKETINGD)
+    nodes = composed("compose.cluster.yaml", tmp_path, TICKETINGD, **NO_PAUSE)
+    assert {node.refusal() for node in nodes} == {""}
     (url,) = re.findall(r"ticketing://[\d.:,]+\d", (DEPLOY / "compose.cluster.yaml").read_text())
     assert len(nodes) == len(url.split(",")) == 3
     with running(nodes):
@@ -216,7 +230,8 @@ def test_compose_runs_a_cluster_that_the_host_reaches(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "image"), [("compose.yaml", REFERENCE), ("compose.cluster.yaml", TICKETINGD)]
 )
-def test_compose_offers_a_pause_for_new_volumes(name: str, image: str, tmp_path: Path) -> None:
+def test_compose_pauses_grants_on_new_volumes(name: str, image: str, tmp_path: Path) -> None:
+    assert composed(name, tmp_path, image)[0].environment["TICKETING_RESTART_GRACE"] == "30s"
     nodes = composed(name, tmp_path, image, TICKETING_RESTART_GRACE="1h")
     url = nodes[0].translate("ticketing://127.0.0.1:5225")
     with running(nodes), ticketing.sync.connect(url, secret=SECRET) as client:

@@ -24,7 +24,6 @@ def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
     (volume,) = re.findall(r"--volume \w+:(\S+)", command)
     secret = "0123456789abcdef" * 4
     given = {name: value or secret for name, value in re.findall(r"--env (\w+)=?(\S*)", command)}
-    assert given["TICKETING_RESTART_GRACE"] == "30s"
     assert "--restart unless-stopped" in command
     (address,) = loopback_addresses(1)
     container = Container(
@@ -32,10 +31,13 @@ def test_the_command_gives_the_image_all_that_it_needs(tmp_path: Path) -> None:
         address,
         image_command(TICKETINGD),
         image_environment(TICKETINGD) | given | {"TICKETING_RESTART_GRACE": "1s"},
-        {volume: str(tmp_path), "127.0.0.1": address},
+        {volume: str(tmp_path)},
         tmp_path / "log",
     )
-    port = re.findall(r"--publish \S+:(\d+)", command)[0]
+    assert container.refusal() == ""
+    hosts, ports = zip(*re.findall(r"--publish (\S+):\d+:(\d+)", command), strict=True)
+    assert hosts == ("127.0.0.1",) * command.count("--publish"), "plain text stays on the host"
     with running([container]):
-        expect_lock(f"ticketing://{address}:{port}", secret)
+        expect_lock(f"ticketing://{address}:{ports[0]}", secret)
+        assert container.admin("snapshot", "-")
     assert (tmp_path / "data").is_dir()
