@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 import { monotonicMs } from "./clock.js";
+import { visible } from "./core/arguments.js";
 import type { LostReason } from "./errors.js";
 import type { Key } from "./events.js";
 import type { SignalOptions, TicketLike } from "./interfaces.js";
@@ -133,7 +134,7 @@ export class JobTicket implements TicketLike {
   #abortOverdue(): void {
     this.stopTiming();
     const reason = new DOMException(
-      `the job ${this.key} has outlasted its leaseMs`,
+      `the job ${visible(String(this.key))} has outlasted its leaseMs`,
       "TimeoutError",
     );
     this.#stop.abort(reason);

@@ -11,6 +11,7 @@ import {
   namedSet,
   parseReference,
   shownKey,
+  visible,
   type WireKey,
   waitMs,
   wireKey,
@@ -212,7 +213,7 @@ export class FakeClient implements ClientLike, Inspector {
     const { token, key } = parseReference(reference);
     const grant = this.#holders(key).find(({ ticket }) => ticket.token === token);
     if (grant === undefined || !handedOver.delete(grant.ticket)) {
-      throw new NotHeldError(`no ticket is waiting to be adopted as ${reference}`);
+      throw new NotHeldError(`no ticket is waiting to be adopted as ${visible(reference)}`);
     }
     grant.ticket = ticketFor(token, [shownKey(key)], options);
     return grant.ticket;

@@ -185,6 +185,10 @@ test("deadlines come due in order, and stale entries are discarded", () => {
   assert.ok(timed.every(({ dueMs }) => dueMs === NEVER));
 });
 
+test("messages escape the characters that hide or reorder text", () => {
+  assert.equal(args.shown("注\u202e\u2028\n\u{e0041}é"), "'注\\u{202e}\\u{2028}\\n\\u{e0041}é'");
+});
+
 test("VERSION matches package.json", () => {
   const manifest = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
   assert.equal(JSON.parse(manifest).version, VERSION);

@@ -11,6 +11,11 @@ module Ticketing
       assert_match text, assert_raises(InvalidArgumentError, &block).message
     end
 
+    def test_messages_escape_the_characters_that_reorder_text
+      refused(/\A"a\\u202Eb" is not a reference/) { Arguments.parse_reference("a\u202Eb") }
+      refused(/got "a\\u202E\\n"/) { Label.explicit("a\u202E\n") }
+    end
+
     # REQ-ARGS-KEY REQ-ARGS-TEXT REQ-FRAME-BYTES: text keys are encoded as UTF-8, binary keys are
     # left unchanged, and invalid keys are rejected.
     def test_keys_are_encoded_and_invalid_ones_rejected

@@ -33,7 +33,16 @@ const NS_PER_MS = 1_000_000;
 
 /** Formats an argument for an error message. */
 export function shown(value: unknown): string {
-  return inspect(value, { depth: 0, maxStringLength: 200, maxArrayLength: 10, breakLength: 200 });
+  const limits = { depth: 0, maxStringLength: 200, maxArrayLength: 10, breakLength: Infinity };
+  return visible(inspect(value, limits));
+}
+
+/** Escapes the characters that could hide, reorder or break the text of a message. */
+export function visible(text: string): string {
+  return text.replace(
+    /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
+    (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`,
+  );
 }
 
 /**

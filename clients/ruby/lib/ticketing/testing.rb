@@ -47,7 +47,7 @@ module Ticketing
         check_open
         old = @grants[token]
         unless old&.keys&.include?(key) && old.ticket.state == :handed_over
-          raise NotHeldError, "no ticket has the reference #{reference}"
+          raise NotHeldError, "no ticket has the reference #{Arguments.shown(reference)}"
         end
 
         hold(old.keys, old.limit, FakeTicket.new(*old.ticket.keys, token:, lease: lease || 30), block)
@@ -216,12 +216,12 @@ module Ticketing
       private
 
       def raise_if_lost
-        raise LostError.new("the ticket for #{@keys.join(', ')} is lost", reason: @lost_reason) if lost?
+        raise LostError.new("the ticket for #{Arguments.quoted(@keys)} is lost", reason: @lost_reason) if lost?
       end
 
       def raise_unless_held
         raise_if_lost
-        raise NotHeldError, "the ticket for #{@keys.join(', ')} is #{@state}" unless held?
+        raise NotHeldError, "the ticket for #{Arguments.quoted(@keys)} is #{@state}" unless held?
       end
     end
   end

@@ -75,7 +75,7 @@ module Ticketing
 
       seconds.to_r
     rescue TypeError, FloatDomainError
-      raise InvalidArgumentError, "#{name} must be a finite number of seconds (got #{seconds.inspect})"
+      raise InvalidArgumentError, "#{name} must be a finite number of seconds (got #{shown(seconds)})"
     end
 
     # Like `whole_ms`, but rejects 0.
@@ -101,7 +101,7 @@ module Ticketing
     def flag(name, value)
       case value
       when true, false then value
-      else raise InvalidArgumentError, "#{name} must be true or false (got #{value.inspect})"
+      else raise InvalidArgumentError, "#{name} must be true or false (got #{shown(value)})"
       end
     end
 
@@ -124,7 +124,7 @@ module Ticketing
       raise InvalidArgumentError, 'pass either limit: or shared: true, not both' if shared
 
       unless limit.is_a?(Integer) && limit.between?(1, HOLDER_LIMIT_MAX)
-        raise InvalidArgumentError, "limit must be an Integer from 1 to #{HOLDER_LIMIT_MAX} (got #{limit.inspect})"
+        raise InvalidArgumentError, "limit must be an Integer from 1 to #{HOLDER_LIMIT_MAX} (got #{shown(limit)})"
       end
 
       limit if limit >= HOLDER_LIMIT_MIN
@@ -148,7 +148,7 @@ module Ticketing
       key = escaped&.b&.gsub(/%(\h\h)/n) { Regexp.last_match(1).hex.chr }
       return [digits.to_i, key] if key && digits.to_i <= TOKEN_MAX && key.bytesize <= KEY_BYTES_MAX
 
-      raise InvalidArgumentError, "#{reference.inspect} is not a reference from hand_over: <token>:<key>"
+      raise InvalidArgumentError, "#{shown(reference)} is not a reference from hand_over: <token>:<key>"
     end
 
     # Validates a secret. The error message never includes the secret.
@@ -164,6 +164,12 @@ module Ticketing
     # Error reporters can list the variables of the frame that raises, so that frame must not have the secret.
     def refuse_secret(problem)
       raise InvalidArgumentError, "the secret #{problem}"
+    end
+
+    # Formats an argument for a message. Ruby's `inspect` keeps characters that hide or reorder text.
+    def shown(value)
+      text = value.inspect.encode(Encoding::UTF_8, invalid: :replace, undef: :replace)
+      text.gsub(/[\p{Cf}\p{Zl}\p{Zp}]/) { |character| character.dump[1..-2] }
     end
 
     # Returns untrusted text with every byte that is not printable ASCII replaced by `?`.

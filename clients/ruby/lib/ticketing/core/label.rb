@@ -24,7 +24,7 @@ module Ticketing
       return data if !data.empty? && Wire::Checks.label?(data)
 
       raise InvalidArgumentError, "the label must have 1 to #{LABEL_BYTES_MAX} bytes of UTF-8 and no control characters " \
-                                  "(got #{text.inspect})"
+                                  "(got #{Arguments.shown(text)})"
     end
   end
 end

@@ -22,6 +22,13 @@ class ArgumentsTest {
     }
 
     @Test
+    void messagesEscapeTheCharactersThatHideOrReorderText() {
+        assertEquals(
+                "\"注\\u202e\\u2028\\u000a\\udb40\\udc41\\\\\\\"😀\"",
+                Arguments.shown("注\u202e\u2028\n\udb40\udc41\\\"😀"));
+    }
+
+    @Test
     void keysAreValidatedAndComparedAsBytes() {
         assertEquals("ключ", Key.of("ключ").toString());
         assertTrue(Key.of("a").compareTo(Key.of(new byte[] {(byte) 0x80})) < 0);

@@ -12,6 +12,8 @@ import java.util.Collection;
 import java.util.List;
 import java.util.TreeSet;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
 /**
@@ -19,6 +21,8 @@ import java.util.stream.Collectors;
  * value and the allowed values.
  */
 public final class Arguments {
+    private static final Pattern HIDDEN = Pattern.compile("[\\p{Cc}\\p{Cf}\\p{Zl}\\p{Zp}]");
+
     private static final Duration LONGEST = Duration.ofMillis(WAIT_MS_MAX);
 
     /** The shortest of the usual ways to say "no limit". */
@@ -173,18 +177,18 @@ public final class Arguments {
 
     /** Puts a text in quotation marks for use in a message. */
     public static String shown(String text) {
-        StringBuilder shown = new StringBuilder("\"");
-        text.codePoints()
-                .forEach(
-                        point -> {
-                            if (point == '"' || point == '\\') {
-                                shown.append('\\').appendCodePoint(point);
-                            } else if (Character.isISOControl(point)) {
-                                shown.append(String.format("\\u%04x", point));
-                            } else {
-                                shown.appendCodePoint(point);
-                            }
-                        });
-        return shown.append('"').toString();
+        return '"' + visible(text.replace("\\", "\\\\").replace("\"", "\\\"")) + '"';
+    }
+
+    /** Escapes the characters that could hide, reorder or break the text of a message. */
+    public static String visible(String text) {
+        return HIDDEN.matcher(text)
+                .replaceAll(found -> Matcher.quoteReplacement(escaped(found.group())));
+    }
+
+    private static String escaped(String text) {
+        return text.chars()
+                .mapToObj(unit -> String.format("\\u%04x", unit))
+                .collect(Collectors.joining());
     }
 }

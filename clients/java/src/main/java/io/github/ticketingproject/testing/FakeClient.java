@@ -86,7 +86,7 @@ public final class FakeClient implements TicketingClient {
         for (Key key : sorted) {
             if (!hasRoom(holdersOf(key), limit)) {
                 boolean isTry = options.waitTimeout().equals(Optional.of(Duration.ZERO));
-                String text = List.of(key) + " is held";
+                String text = Arguments.visible(List.of(key).toString()) + " is held";
                 throw isTry
                         ? new TicketingException(Kind.HELD, text)
                         : TicketingException.timeoutEndedByServer(text);
@@ -167,7 +167,8 @@ public final class FakeClient implements TicketingClient {
             }
         }
         if (locked.isEmpty()) {
-            throw new TicketingException(Kind.NOT_HELD, reference + " is not there to adopt");
+            throw new TicketingException(
+                    Kind.NOT_HELD, Arguments.shown(reference) + " is not there to adopt");
         }
         return enter(new FakeTicket(parsed.token(), keys, locked, limit, options));
     }

@@ -84,7 +84,9 @@ public class BasicTicketingLock implements Lock {
             }
             if (hold.ticket.lostReason().isPresent()) {
                 throw new CannotAcquireLockException(
-                        "this thread has lost the lock " + name + ", and must unlock it first");
+                        "this thread has lost the lock "
+                                + shownName()
+                                + ", and must unlock it first");
             }
             if (ttl != null) {
                 call.answer(hold.ticket.extendAsync(ttl));
@@ -120,7 +122,8 @@ public class BasicTicketingLock implements Lock {
             }
         }
         if (ticket.isEmpty() && isUnlimited) { // A fake client never waits.
-            throw new CannotAcquireLockException("the wait for the lock " + name + " has ended");
+            throw new CannotAcquireLockException(
+                    "the wait for the lock " + shownName() + " has ended");
         }
         ticket.ifPresent(granted -> registry.holds.get().put(name, new Hold(granted, use)));
         return ticket.isPresent();
@@ -174,7 +177,8 @@ public class BasicTicketingLock implements Lock {
             throw new DataAccessResourceFailureException(describe("renew", e), e);
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
-            throw new IllegalStateException("interrupted while renewing the lock " + name, e);
+            throw new IllegalStateException(
+                    "interrupted while renewing the lock " + shownName(), e);
         }
     }
 
@@ -183,20 +187,26 @@ public class BasicTicketingLock implements Lock {
         throw new UnsupportedOperationException("a distributed lock has no conditions");
     }
 
+    /** Returns the name without characters that could hide, reorder or break a message. */
+    private String shownName() {
+        return name.replaceAll("[\\p{Cc}\\p{Cf}\\p{Zl}\\p{Zp}]", "?");
+    }
+
     @Override
     public String toString() {
-        return "TicketingLock[" + name + "]";
+        return "TicketingLock[" + shownName() + "]";
     }
 
     private Hold hold() {
         Hold hold = registry.holds.get().get(name);
         if (hold == null) {
-            throw new IllegalMonitorStateException("this thread does not hold the lock " + name);
+            throw new IllegalMonitorStateException(
+                    "this thread does not hold the lock " + shownName());
         }
         return hold;
     }
 
     private String describe(String verb, TicketingException cause) {
-        return "could not " + verb + " the lock " + name + ": " + cause.getMessage();
+        return "could not " + verb + " the lock " + shownName() + ": " + cause.getMessage();
     }
 }
