@@ -9,11 +9,13 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from struct import pack
+from unittest.mock import Mock
 
 import pytest
 from ticketing_server.dispatcher import queries
 from ticketing_server.dispatcher.interface import KeyPage, Page, TicketInfo, WaiterInfo
 from ticketing_server.dispatcher.memory import MemoryDispatcher
+from ticketing_server.dispatcher.ticket_scan import TicketScan
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND, FORCE_RELEASE
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Session
@@ -77,9 +79,10 @@ def page_of(
     limit: int = 1_000,
     key: bytes | None = None,
     between: Callable[[], None] = lambda: None,
+    scan: TicketScan | None = None,
 ) -> tuple[Page, int]:
     """Return the page and the number of steps taken to build it."""
-    walk = table.dispatcher.walk(what, after, limit, key)  # type: ignore[arg-type]
+    walk = table.dispatcher.walk(what, after, limit, key, scan)  # type: ignore[arg-type]
     for steps, page in enumerate(walk, start=1):
         if page is not None:
             return page, steps
@@ -168,6 +171,30 @@ def test_a_listing_survives_changes_between_its_steps(seed: int) -> None:
             stayed = [number for number in before if number > after and number in there]
             end = page.after if page.after is not None else max(stayed, default=0)
             assert set(shown) >= {number for number in stayed if number <= end}
+
+
+def test_a_listing_of_many_pages_takes_few_scans_while_tickets_come_and_go(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    table = Table()
+    for number in range(400):
+        table.acquire(f"stays-{number}", f"too-{number}")
+    lasting = [ticket.token for ticket in table.tickets()]
+    scan_keys = Mock(wraps=table.dispatcher.table.scan_keys)
+
+    def change() -> None:
+        if row := table.dispatcher.key_row(b"comes"):
+            table.end(row.ticket)
+        table.acquire("comes")
+
+    monkeypatch.setattr(table.dispatcher.table, "scan_keys", scan_keys)
+    scan, after, listed = TicketScan(), 0, []
+    while after is not None:
+        page, _ = page_of(table, "tickets", after, 3, between=change, scan=scan)
+        listed += [info.token for info in page.infos if info.keys != (b"comes",)]
+        after = page.after
+    assert listed == lasting
+    assert scan_keys.call_count <= 10
 
 
 def keys_of(

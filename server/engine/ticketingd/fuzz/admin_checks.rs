@@ -95,7 +95,7 @@ fn respond(control: u8, data: &[u8]) -> Option<Response> {
 fn call(request: Request, log: Logger) -> Response {
     let mut core = MemoryDispatcher::new(Limits::default(), Vec::new(), log.clone(), 0, 0);
     add_client(&mut core);
-    let mut call = Call::new(request);
+    let mut call = Call::new(request, Default::default());
     let is_stop_asked = &mut false;
     for _ in 0..STEPS_MAX {
         core.end_turn(0);

@@ -201,12 +201,14 @@ class ListTicketsRequest(_Message):
     key: bytes
     after: int
     limit: int
+    prefix: bytes
     def __init__(
         self,
         *,
         key: bytes | None = ...,
         after: int | None = ...,
         limit: int | None = ...,
+        prefix: bytes | None = ...,
     ) -> None: ...
 
 class ListTicketsResponse(_Message):

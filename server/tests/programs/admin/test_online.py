@@ -84,7 +84,7 @@ def test_lists_page_filter_and_line_up(tool: Tool, server: Server) -> None:
 def test_a_limit_over_a_page_is_fetched_page_by_page(
     tool: Tool, server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ticketing_server.admin.cli.online.PAGE_MAX", 2)
+    monkeypatch.setattr("ticketing_server.admin.cli.listing.PAGE_MAX", 2)
     with ticketing.sync.connect(server.url) as client:
         held = [client.acquire(f"k{n}") for n in range(5)]
         tokens = [ticket.token for ticket in held]

@@ -27,7 +27,7 @@ def server(program: list[str], mode: dict[str, str]) -> Iterator[Server]:
 def test_only_yes_releases_the_tickets_under_the_prefix(
     tool: Tool, server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ticketing_server.admin.cli.online.PAGE_MAX", 7)
+    monkeypatch.setattr("ticketing_server.admin.cli.listing.PAGE_MAX", 7)
     command = ("release-prefix", "b/", *at(server))
     with ticketing.sync.connect(server.url) as client:
         others = [client.acquire(key) for key in ("b", "a/b/", "c/1")]

@@ -9,6 +9,7 @@ use ticketing_node::SECOND;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::Table;
 
+use super::bookmarks::{Bookmarks, Place};
 use super::messages_gen::{self as pb, Method, Role};
 use super::request::Request;
 use super::response::Response;
@@ -50,6 +51,7 @@ pub struct Call {
     state: State,
     /// The node's latest snapshot at the previous step.
     snapshot_index: u64,
+    bookmarks: Bookmarks,
 }
 
 enum State {
@@ -79,11 +81,12 @@ enum State {
 }
 
 impl Call {
-    pub fn new(request: Request) -> Self {
+    pub fn new(request: Request, bookmarks: Bookmarks) -> Self {
         Call {
             request,
             state: State::New,
             snapshot_index: 0,
+            bookmarks,
         }
     }
 
@@ -154,17 +157,26 @@ impl Call {
                 }
             }
             Method::ListTickets => {
-                let pb::ListTicketsRequest { key, after, limit } = self.decode()?;
-                State::Tickets(Walk::new(checked_key(key)?, after, table.last_token, limit))
+                let pb::ListTicketsRequest {
+                    key,
+                    after,
+                    limit,
+                    prefix,
+                } = self.decode()?;
+                if !key.is_empty() && !prefix.is_empty() {
+                    return Err(Code::InvalidArgument.because("give a key or a prefix, not both"));
+                }
+                let mut walk = Walk::new(checked_key(key)?, after, table.last_token, limit);
+                walk.prefix = checked_key(prefix)?;
+                self.use_bookmark(&mut walk, table.tickets.len());
+                State::Tickets(walk)
             }
             Method::ListWaiters => {
                 let pb::ListWaitersRequest { key, after, limit } = self.decode()?;
-                State::Waiters(Walk::new(
-                    checked_key(key)?,
-                    after,
-                    table.next_join.saturating_sub(1),
-                    limit,
-                ))
+                let newest = table.next_join.saturating_sub(1);
+                let mut walk = Walk::new(checked_key(key)?, after, newest, limit);
+                self.use_bookmark(&mut walk, table.waiters.len());
+                State::Waiters(walk)
             }
             Method::ForceRelease => self.force_release(host)?,
             Method::TransferLead => self.transfer_lead(host)?,
@@ -179,6 +191,37 @@ impl Call {
             }
         };
         Ok(Progress::Pending(host.now))
+    }
+
+    /// Return where a walk stands, or None if it lists only one key and needs no bookmark.
+    fn place<T>(&self, walk: &Walk<T>) -> Option<Place> {
+        walk.key.is_empty().then(|| Place {
+            method: self.request.method,
+            prefix: walk.prefix.clone(),
+            after: walk.after,
+            snapshot_index: self.snapshot_index,
+        })
+    }
+
+    fn use_bookmark<T: Message>(&self, walk: &mut Walk<T>, items_in_table: usize) {
+        if let Some(rest) = self
+            .place(walk)
+            .and_then(|place| self.bookmarks.take(&place))
+        {
+            walk.follow(rest, items_in_table);
+        }
+    }
+
+    /// Keep what a finished listing has found beyond its page.
+    fn leave_bookmark(&mut self, now: u64) {
+        let (place, rest) = match std::mem::replace(&mut self.state, State::New) {
+            State::Tickets(walk) => (self.place(&walk), walk.rest),
+            State::Waiters(walk) => (self.place(&walk), walk.rest),
+            _ => return,
+        };
+        if let Some(place) = place.filter(|_| !rest.is_empty()) {
+            self.bookmarks.keep(place, rest, now);
+        }
     }
 
     fn force_release(&self, host: &mut Host<impl Backend>) -> Result<State, Refusal> {
@@ -347,6 +390,9 @@ impl Call {
                 }
             },
         };
+        if let Some(Progress::Done(_)) = answer {
+            self.leave_bookmark(host.now);
+        }
         Ok(answer.unwrap_or(Progress::Pending(host.now)))
     }
 }

@@ -224,6 +224,8 @@ pub struct ListTicketsRequest {
     pub after: u64,
     #[prost(uint32, tag = "3")]
     pub limit: u32,
+    #[prost(bytes = "vec", tag = "4")]
+    pub prefix: Vec<u8>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

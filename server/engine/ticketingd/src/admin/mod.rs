@@ -6,6 +6,7 @@
 //! `response::Response`.
 
 pub(crate) mod answers;
+pub mod bookmarks;
 pub mod calls;
 pub mod guard;
 #[rustfmt::skip]

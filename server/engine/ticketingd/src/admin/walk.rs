@@ -10,6 +10,8 @@ const LIMIT_MAX: u32 = 5_000;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 pub const LOOKS_PER_STEP: u32 = 4_096;
 const ITEMS_PER_STEP: usize = 256;
+/// A listing of any length takes about this many scans, and as small a part of the table at once.
+const SCANS_PER_LISTING: usize = 8;
 
 /// Visit the next few items of a slab. Return the number to go on from, or None at the end.
 pub fn scan<T>(slab: &Slab<T>, begin: u32, mut visit: impl FnMut(u32, &T)) -> Option<u32> {
@@ -24,22 +26,27 @@ pub fn scan<T>(slab: &Slab<T>, begin: u32, mut visit: impl FnMut(u32, &T)) -> Op
 
 /// An item's token or join number, and its number in the slab. Another item may get that number
 /// later.
-type Found = (u64, u32);
+pub type Found = (u64, u32);
 
 pub struct Walk<T> {
     /// If this is empty, all keys are listed.
-    key: Vec<u8>,
-    after: u64,
+    pub(super) key: Vec<u8>,
+    /// Without a key, only the tickets that have a key with this prefix are listed.
+    pub(super) prefix: Vec<u8>,
+    pub(super) after: u64,
     /// Items that are newer than the walk are left out. The scan could find one of them but miss an
     /// older one, which the next page would then skip too.
     newest: u64,
     limit: usize,
-    /// Where the scan goes on, until it is finished.
+    /// How many items the scan keeps. It is above `limit`, to show whether another page follows.
+    wanted: usize,
+    /// Where the scan goes on, while it runs.
     cursor: Option<u32>,
-    /// The oldest items so far, and one more, which shows that another page follows.
+    has_scanned: bool,
+    /// The oldest items that the scan has found.
     oldest: BinaryHeap<Found>,
     /// After the scan, the items that have yet to be described, with the oldest last.
-    rest: Vec<Found>,
+    pub(super) rest: Vec<Found>,
     items: Vec<T>,
     bytes: usize,
 }
@@ -56,15 +63,26 @@ impl<T: prost::Message> Walk<T> {
         } as usize;
         Walk {
             key,
+            prefix: Vec::new(),
             after,
             newest,
             limit,
+            wanted: limit + 1,
             cursor: Some(0),
+            has_scanned: false,
             oldest: BinaryHeap::new(),
             rest: Vec::new(),
             items: Vec::new(),
             bytes: 0,
         }
+    }
+
+    /// Begin with what the previous page has left. If that runs out, the scan finds enough for
+    /// many pages. Tokens and join numbers only rise, so no item can be missing among `rest`.
+    pub fn follow(&mut self, rest: Vec<Found>, items_in_table: usize) {
+        self.rest = rest;
+        self.cursor = None;
+        self.wanted += items_in_table / SCANS_PER_LISTING;
     }
 
     /// Do one step of listing tickets. `describe` gets a ticket's number.
@@ -80,12 +98,19 @@ impl<T: prost::Message> Walk<T> {
         };
         let next = if self.key.is_empty() {
             scan(&table.tickets, cursor, |number, ticket| {
-                self.offer((ticket.token, number))
+                let mut keys = ticket
+                    .keys
+                    .cells()
+                    .iter()
+                    .map(|&cell| table.keys.bytes(cell));
+                if self.prefix.is_empty() || keys.any(|key| key.starts_with(&self.prefix)) {
+                    self.offer((ticket.token, number));
+                }
             })
         } else {
             let (_, holders) = table.holders_of(table.keys.find(&self.key), self.after);
             holders
-                .take(self.limit + 1)
+                .take(self.wanted)
                 .for_each(|number| self.offer((table.tickets[number].token, number)));
             None
         };
@@ -122,7 +147,7 @@ impl<T: prost::Message> Walk<T> {
             for number in queue
                 .into_iter()
                 .flat_map(|queue| queue.attached_after(after))
-                .take(self.limit + 1)
+                .take(self.wanted)
             {
                 self.offer((table.waiters[number].joined, number));
             }
@@ -136,7 +161,7 @@ impl<T: prost::Message> Walk<T> {
         if found.0 <= self.after || found.0 > self.newest {
             return;
         }
-        if self.oldest.len() <= self.limit {
+        if self.oldest.len() < self.wanted {
             self.oldest.push(found);
         } else if let Some(mut youngest) =
             self.oldest.peek_mut().filter(|youngest| found < **youngest)
@@ -147,15 +172,23 @@ impl<T: prost::Message> Walk<T> {
 
     fn resume_at(&mut self, cursor: Option<u32>) {
         self.cursor = cursor;
-        if cursor.is_none() {
-            self.rest = std::mem::take(&mut self.oldest).into_sorted_vec();
-            self.rest.reverse();
-        }
+        self.has_scanned = cursor.is_none();
     }
 
-    /// Describe a few items. `describe` returns None for an item that has left since the scan.
+    /// Sort or describe a few items. `describe` returns None for an item that has left since the
+    /// scan.
     fn describe(&mut self, describe: impl Fn(Found) -> Option<T>) -> Option<Page<T>> {
+        if !self.oldest.is_empty() {
+            let youngest_first = std::iter::from_fn(|| self.oldest.pop());
+            self.rest
+                .extend(youngest_first.take(LOOKS_PER_STEP as usize));
+            return None;
+        }
         for _ in 0..ITEMS_PER_STEP {
+            if self.rest.is_empty() && !self.has_scanned {
+                self.cursor = Some(0);
+                return None;
+            }
             let Some(found) = self
                 .rest
                 .last()
@@ -201,8 +234,12 @@ mod tests {
         let mut listed = Vec::new();
         let mut next = Some(0);
         let mut steps = 0;
+        let mut rest = None;
         while let Some(after) = next {
             let mut walk = Walk::new(Vec::new(), after, table.last_token, u32::MAX);
+            if let Some(rest) = rest {
+                walk.follow(rest, table.tickets.len());
+            }
             let begun = steps;
             let page = loop {
                 steps += 1;
@@ -214,13 +251,40 @@ mod tests {
                 }
             };
             assert!(page.0.len() <= LIMIT_MAX as usize);
-            assert!(steps - begun >= 3 + (page.0.len() / ITEMS_PER_STEP) as u64);
+            assert!(steps - begun > (page.0.len() / ITEMS_PER_STEP) as u64);
             listed.extend(page.0);
             next = page.1;
+            rest = Some(walk.rest);
         }
         assert!(listed.is_sorted_by(|a, b| a < b));
         listed.retain(|token| token % 2 == 0 && *token <= KEYS);
         assert_eq!(listed, lasting);
+    }
+
+    #[test]
+    fn a_listing_of_many_pages_takes_few_scans_and_ends_with_the_newest_ticket() {
+        const KEYS: u64 = 3000;
+        let mut table = Table::new(0, Limits([0; 9]));
+        let mut held: Vec<u64> = (0..KEYS).map(|key| hold(&mut table, key)).collect();
+        let (mut listed, mut next, mut rest) = (Vec::new(), Some(0), None);
+        let mut scans = 0;
+        while let Some(after) = next {
+            let mut walk = Walk::new(Vec::new(), after, table.last_token, 10);
+            if let Some(rest) = rest {
+                walk.follow(rest, table.tickets.len());
+            }
+            let page = (0..9)
+                .find_map(|_| walk.tickets(&table, |number| table.tickets[number].token))
+                .unwrap();
+            scans += usize::from(walk.has_scanned);
+            listed.extend(page.0);
+            (next, rest) = (page.1, Some(walk.rest));
+            if next.is_some() {
+                held.push(hold(&mut table, KEYS + after));
+            }
+        }
+        assert_eq!(listed, held);
+        assert!(scans <= 2 * SCANS_PER_LISTING, "{scans} scans");
     }
 
     #[test]

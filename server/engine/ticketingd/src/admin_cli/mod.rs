@@ -10,6 +10,7 @@ mod commands;
 mod connect;
 mod error;
 mod interrupts;
+mod listing;
 mod offline;
 mod online;
 mod options;
@@ -50,6 +51,11 @@ fn run() -> Result<(), Error> {
         Parsed::Text(text) => text,
         Parsed::Run(command, options) => (command.run)(&options)?,
     };
+    print(&text).map(drop)
+}
+
+/// Write to standard output at once, and return whether anyone still reads it.
+fn print(text: &str) -> Result<bool, Error> {
     match io::stdout()
         .write_all(text.as_bytes())
         .and_then(|()| io::stdout().flush())
@@ -57,6 +63,6 @@ fn run() -> Result<(), Error> {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             Err(Exit::Bug.because(format!("the operating system reports an error: {error}")))
         }
-        _ => Ok(()),
+        result => Ok(result.is_ok()),
     }
 }

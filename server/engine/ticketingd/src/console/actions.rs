@@ -5,6 +5,7 @@ use prost::Message;
 use ticketing_node::logger::readable;
 
 use super::parameters::{unescaped, Parameters};
+use crate::admin::bookmarks::Bookmarks;
 use crate::admin::calls::{no_such_ticket, Call, Host, Progress, REASON_CHARS_MAX};
 use crate::admin::messages_gen::{DrainRequest, ForceReleaseRequest, Method, TransferLeadRequest};
 use crate::admin::request::Request;
@@ -67,12 +68,15 @@ impl Action {
             ),
         };
         Ok(Action {
-            call: Call::new(Request {
-                method,
-                is_stream: false,
-                caller,
-                body,
-            }),
+            call: Call::new(
+                Request {
+                    method,
+                    is_stream: false,
+                    caller,
+                    body,
+                },
+                Bookmarks::default(),
+            ),
             success,
         })
     }

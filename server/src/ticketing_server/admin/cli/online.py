@@ -8,23 +8,23 @@ import os
 import stat
 import sys
 from argparse import Namespace
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import IO, Any, TypeVar
+from typing import IO
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, USAGE, AdminError, NotFound
+from ticketing_server.admin.cli.listing import Page, collect, print_list
 from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.logger import readable
 from ticketing_server.settings.permissions import inode_hint
 
-PAGE_MAX = 5_000
 _RELEASES_AT_ONCE = 8
 """Releases that are sent together can share a disk sync.
 
@@ -39,8 +39,6 @@ _NO_LEADER = (
     "this node has no leader, so the backup may lack tickets; keep your earlier backups, and use a"
     " node that has a leader if there is one"
 )
-_Item = TypeVar("_Item")
-_Page = tuple[pb.AppliedState, list[_Item], int | None]
 
 
 def status(options: Namespace) -> str:
@@ -55,33 +53,25 @@ def status(options: Namespace) -> str:
 def tickets(options: Namespace) -> str:
     """List tickets, sorted by token."""
 
-    def page(after: int, limit: int) -> _Page[pb.Ticket]:
+    def page(after: int, limit: int) -> Page[pb.Ticket]:
         request = pb.ListTicketsRequest(key=options.key, after=after, limit=limit)
         answer = calls.list_tickets(request)
-        return answer.state, list(answer.tickets), _next(answer)
+        return Page(answer.state, list(answer.tickets), _next(answer))
 
     with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
-        state, found, after = _collect(page, options)
-    if options.json:
-        listed = [tables.ticket_json(ticket) for ticket in found]
-        return _listing_json(state, {"tickets": listed}, after)
-    return _listing(state, tables.tickets_table(found), after)
+        return print_list(options, page, "tickets", tables.tickets_table, tables.ticket_json)
 
 
 def waiters(options: Namespace) -> str:
     """List waiters in arrival order."""
 
-    def page(after: int, limit: int) -> _Page[pb.Waiter]:
+    def page(after: int, limit: int) -> Page[pb.Waiter]:
         request = pb.ListWaitersRequest(key=options.key, after=after, limit=limit)
         answer = calls.list_waiters(request)
-        return answer.state, list(answer.waiters), _next(answer)
+        return Page(answer.state, list(answer.waiters), _next(answer))
 
     with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
-        state, found, after = _collect(page, options)
-    if options.json:
-        listed = [tables.waiter_json(waiter) for waiter in found]
-        return _listing_json(state, {"waiters": listed}, after)
-    return _listing(state, tables.waiters_table(found), after)
+        return print_list(options, page, "waiters", tables.waiters_table, tables.waiter_json)
 
 
 def force_release(options: Namespace) -> str:
@@ -97,13 +87,16 @@ def force_release(options: Namespace) -> str:
 def release_prefix(options: Namespace) -> str:
     """Force-release the tickets that have a key under a prefix, or without `--yes` list them."""
 
-    def page(after: int, limit: int) -> _Page[pb.Ticket]:
-        answer = calls.list_tickets(pb.ListTicketsRequest(after=after, limit=limit))
+    def page(after: int, limit: int) -> Page[pb.Ticket]:
+        request = pb.ListTicketsRequest(prefix=options.prefix, after=after, limit=limit)
+        answer = calls.list_tickets(request)
+        # A server that doesn't know `prefix` lists all tickets.
         under = [t for t in answer.tickets if any(key.startswith(options.prefix) for key in t.keys)]
-        return answer.state, under, _next(answer)
+        return Page(answer.state, under, _next(answer))
 
     with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
-        state, found, _ = _collect(page, Namespace(all=True, after=0))
+        whole = collect(page)
+        state, found = whole.state, whole.items
         if options.yes:
             found = _release_all(calls, found, options.reason)
     if options.json:
@@ -296,30 +289,6 @@ def _explaining_disk_errors(path: Path) -> Iterator[None]:
 
 def _next(answer: pb.ListTicketsResponse | pb.ListWaitersResponse) -> int | None:
     return answer.next_after if answer.HasField("next_after") else None
-
-
-def _collect(page: Callable[[int, int], _Page[_Item]], options: Namespace) -> _Page[_Item]:
-    """Fetch pages until there are enough items or no more pages.
-
-    The result also includes the node's state, as reported with the first page.
-    """
-    wanted = None if options.all else options.limit
-    state, found, after = page(options.after, min(wanted or PAGE_MAX, PAGE_MAX))
-    while after is not None and (wanted is None or len(found) < wanted):
-        rest = PAGE_MAX if wanted is None else min(wanted - len(found), PAGE_MAX)
-        _, more, after = page(after, rest)
-        found += more
-    return state, found, after
-
-
-def _listing(state: pb.AppliedState, table: str, after: int | None) -> str:
-    more = f"there are more; add --after {after} or --all\n" if after is not None else ""
-    return tables.state_line(state) + table + more
-
-
-def _listing_json(state: pb.AppliedState, listed: dict[str, Any], after: int | None) -> str:
-    more = None if after is None else str(after)
-    return tables.as_json({"state": tables.state_json(state), **listed, "next_after": more})
 
 
 def _done(options: Namespace, state: pb.AppliedState, text: str, **fields: object) -> str:

@@ -122,11 +122,13 @@ def state_json(state: pb.AppliedState) -> dict[str, Any]:
 # Tickets and waiters
 
 
-def _with_limits(head: Sequence[str], rows: Iterable[Sequence[str]], limits: list[int]) -> str:
-    """Format a table, with a column of limits before the keys unless all rows are exclusive."""
-    if max(limits, default=1) <= 1:
+def _with_limits(
+    head: Sequence[str], rows: Iterable[Sequence[str]], limits: list[int], always: bool
+) -> str:
+    """Format a table, with a column of limits if that is asked for or a row isn't exclusive."""
+    if not always and max(limits, default=1) <= 1:
         return align(head, rows)
-    cells = ["shared" if limit == HOLDER_LIMIT_SHARED else str(limit) for limit in limits]
+    cells = ["shared" if limit == HOLDER_LIMIT_SHARED else str(limit or 1) for limit in limits]
     return align(
         (*head[:-1], "LIMIT", head[-1]),
         ((*row[:-1], cell, row[-1]) for row, cell in zip(rows, cells, strict=True)),
@@ -138,7 +140,7 @@ def _limit_json(limit: int) -> dict[str, Any]:
     return {"limit": None if is_shared else limit or 1, "shared": is_shared}
 
 
-def tickets_table(tickets: Sequence[pb.Ticket]) -> str:
+def tickets_table(tickets: Sequence[pb.Ticket], with_limits: bool = False) -> str:
     """Format a table of tickets."""
     head = ("TOKEN", "HELD", "LEFT", "NAME", "PEER", "CLIENT", "KEYS")
     rows = (
@@ -153,7 +155,7 @@ def tickets_table(tickets: Sequence[pb.Ticket]) -> str:
         )
         for ticket in tickets
     )
-    return _with_limits(head, rows, [ticket.limit for ticket in tickets])
+    return _with_limits(head, rows, [ticket.limit for ticket in tickets], with_limits)
 
 
 def ticket_json(ticket: pb.Ticket) -> dict[str, Any]:
@@ -173,7 +175,7 @@ def ticket_json(ticket: pb.Ticket) -> dict[str, Any]:
     }
 
 
-def waiters_table(waiters: Sequence[pb.Waiter]) -> str:
+def waiters_table(waiters: Sequence[pb.Waiter], with_limits: bool = False) -> str:
     """Format a table of waiters."""
     head = ("JOINED", "STATE", "WAITED", "LEFT", "NAME", "PEER", "CLIENT", "KEYS")
     rows = (
@@ -189,7 +191,7 @@ def waiters_table(waiters: Sequence[pb.Waiter]) -> str:
         )
         for waiter in waiters
     )
-    return _with_limits(head, rows, [waiter.limit for waiter in waiters])
+    return _with_limits(head, rows, [waiter.limit for waiter in waiters], with_limits)
 
 
 def waiter_json(waiter: pb.Waiter) -> dict[str, Any]:

@@ -4,17 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from typing import TypeVar
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.service.host import Host, MemberInfo, NodeInfo
 from ticketing_server.dispatcher.interface import Page, TicketInfo, WaiterInfo
+from ticketing_server.dispatcher.queries import PAGE_BYTES_MAX
 
-PAGE_BYTES_MAX = 1 << 20
-"""The size limit for a page of tickets or waiters, in bytes.
-
-This is a quarter of gRPC's maximum message size.
-"""
 _MS, _US = 1_000_000, 1_000
 _MODES = {"memory": pb.MODE_MEMORY, "durable": pb.MODE_DURABLE, "cluster": pb.MODE_CLUSTER}
 _ROLES = {
@@ -34,7 +29,6 @@ _STATES = {
     "held_back": pb.Waiter.STATE_HELD_BACK,
     "detached": pb.Waiter.STATE_DETACHED,
 }
-_Item = TypeVar("_Item", pb.Ticket, pb.Waiter)
 
 
 def applied_state(node_info: NodeInfo) -> pb.AppliedState:
@@ -89,9 +83,9 @@ def status(host: Host) -> pb.StatusResponse:
 
 def tickets(node_info: NodeInfo, page: Page) -> pb.ListTicketsResponse:
     """Return a reply with a page of tickets."""
-    found = _fitting(ticket(info) for info in page.infos if isinstance(info, TicketInfo))
-    after = page.after if len(found) == len(page.infos) else found[-1].token
-    return pb.ListTicketsResponse(state=applied_state(node_info), tickets=found, next_after=after)
+    found = [ticket(info) for info in page.infos if isinstance(info, TicketInfo)]
+    state = applied_state(node_info)
+    return pb.ListTicketsResponse(state=state, tickets=found, next_after=page.after)
 
 
 def waiters(node_info: NodeInfo, page: Page) -> pb.ListWaitersResponse:
@@ -146,9 +140,9 @@ def _member(info: MemberInfo) -> pb.Member:
     )
 
 
-def _fitting(items: Iterable[_Item]) -> list[_Item]:
+def _fitting(items: Iterable[pb.Waiter]) -> list[pb.Waiter]:
     """Return as many items as fit into one message, always including the first."""
-    fitting: list[_Item] = []
+    fitting: list[pb.Waiter] = []
     size = 0
     for item in items:
         fitting.append(item)

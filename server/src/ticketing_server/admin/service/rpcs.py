@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from typing import Literal
 
@@ -10,12 +11,15 @@ from ticketing_server.admin.service import answers
 from ticketing_server.admin.service.actions import REASON_CHARS_MAX, Actions, Refusal
 from ticketing_server.admin.service.host import Host, OperationFailed
 from ticketing_server.dispatcher.interface import Page
+from ticketing_server.dispatcher.ticket_scan import TicketScan
 from ticketing_server.driver.logger import Value
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 
 LIMIT_DEFAULT = 100
 LIMIT_MAX = 5_000
 CHUNK_BYTES = 256 * 1024
+_BOOKMARKS_MAX = 4
+_BOOKMARK_KEPT_S = 60.0
 
 
 class AdminService:
@@ -28,6 +32,8 @@ class AdminService:
         """`host` is the server to administer."""
         self._host = host
         self._actions = Actions(host)
+        self._bookmarks: dict[tuple[bytes, int], tuple[TicketScan, asyncio.TimerHandle]] = {}
+        """What recent scans have found beyond their pages, by prefix and `after`, oldest first."""
 
     async def status(self, request: pb.StatusRequest, caller: str) -> pb.StatusResponse:
         """Return the node's counters and the cluster membership."""
@@ -38,7 +44,16 @@ class AdminService:
         self, request: pb.ListTicketsRequest, caller: str
     ) -> pb.ListTicketsResponse:
         """Return a page of tickets, sorted by token."""
-        page = await self._page("tickets", request)
+        if request.key and request.prefix:
+            raise Refusal("INVALID_ARGUMENT", "give a key or a prefix, not both")
+        if request.key:
+            page = await self._page("tickets", request)
+        else:
+            prefix = _filter(request.prefix) or b""
+            scan = self._take_bookmark((prefix, request.after)) or TicketScan(prefix)
+            page = await self._page("tickets", request, scan)
+            if page.after is not None:
+                self._keep_bookmark((prefix, page.after), scan)
         return answers.tickets(self._host.node_info(), page)
 
     async def list_waiters(
@@ -101,14 +116,29 @@ class AdminService:
         self,
         what: Literal["tickets", "waiters"],
         request: pb.ListTicketsRequest | pb.ListWaitersRequest,
+        scan: TicketScan | None = None,
     ) -> Page:
         """Build a page of tickets or waiters incrementally."""
         limit = _limit(request.limit)
         key = _filter(request.key)
         await self._host.wait_for_log()
         await self._host.turn()
-        walk = self._host.dispatcher.walk(what, request.after, limit, key)
+        walk = self._host.dispatcher.walk(what, request.after, limit, key, scan)
         return await self._host.walker.finish(walk)
+
+    def _take_bookmark(self, place: tuple[bytes, int]) -> TicketScan | None:
+        if place not in self._bookmarks:
+            return None
+        scan, expiry = self._bookmarks.pop(place)
+        expiry.cancel()
+        return scan
+
+    def _keep_bookmark(self, place: tuple[bytes, int], scan: TicketScan) -> None:
+        self._take_bookmark(place)
+        if len(self._bookmarks) == _BOOKMARKS_MAX:
+            self._take_bookmark(next(iter(self._bookmarks)))
+        expiry = asyncio.get_running_loop().call_later(_BOOKMARK_KEPT_S, self._take_bookmark, place)
+        self._bookmarks[place] = scan, expiry
 
     def _state(self) -> pb.AppliedState:
         return answers.applied_state(self._host.node_info())

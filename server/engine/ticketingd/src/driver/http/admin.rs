@@ -11,6 +11,7 @@ use ticketing_node::SECOND;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
+use crate::admin::bookmarks::Bookmarks;
 use crate::admin::calls::{Call, Host, Progress};
 use crate::admin::guard::Guard;
 use crate::admin::messages_gen::Method;
@@ -130,6 +131,7 @@ pub struct Admin {
     pub is_stop_asked: bool,
     log: Logger,
     callers: VecDeque<Caller>,
+    bookmarks: Bookmarks,
     next_number: u32,
     started_ns: u64,
 }
@@ -147,6 +149,7 @@ impl Admin {
             is_stop_asked: false,
             log,
             callers: VecDeque::new(),
+            bookmarks: Bookmarks::default(),
             next_number: 0,
             started_ns: clock_ns(),
         })
@@ -182,7 +185,7 @@ impl Admin {
         loop_lag_ns: u64,
         now: u64,
     ) -> u64 {
-        let mut due_ns = self.accept(registry, now);
+        let mut due_ns = self.accept(registry, now).min(self.bookmarks.expire(now));
         if self.callers.is_empty() {
             return due_ns;
         }
@@ -312,7 +315,7 @@ impl Admin {
                 if Lane::of(request.method).is_none_or(|lane| self.has_place(lane)) =>
             {
                 caller.lane = Lane::of(request.method);
-                Step::Running(Box::new(Call::new(request)))
+                Step::Running(Box::new(Call::new(request, self.bookmarks.clone())))
             }
             step => step,
         };
