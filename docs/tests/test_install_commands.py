@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import re
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
 import yaml
+from ticketing_server.settings.table import BY_NAME
 
 from tools.release.recipes import IMAGES
 from tools.release.source import FROM_REGISTRY, REPOSITORY, with_registry_install
@@ -20,7 +22,7 @@ from tools.testing.code_blocks import code_blocks
 ROOT = Path(__file__).resolve().parents[2]
 FROM_A_REGISTRY = re.compile(
     r"(?:(?:pipx?|npm|gem|cargo) install|(?:cargo|bundle) add|dotnet add package)(?: -[\w-]+)*"
-    r"""\s+['"]?ticketing[\w.-]*+(?:\[[\w,]*\])?+(?!/| @ )|server\[[\w,]*native""",
+    r"""\s+['"]?ticketing[\w.-]*+(?:\[[\w,]*\])?+(?!/| @ )""",
     re.IGNORECASE,
 )
 ADDRESS = re.escape(REPOSITORY.removeprefix("https://"))
@@ -36,7 +38,6 @@ FROM_THE_ADDRESS = re.compile(
     ("command", "is_found"),
     [
         ("pip install --upgrade 'ticketing-server[admin]'", True),
-        ("pip install './server[fast,native]'", True),
         ("dotnet add package Ticketing.Client", True),
         ("pip install ticketing/server", False),
         ('pip install "ticketing-server[admin] @ git+https://example.com/t"', False),
@@ -79,6 +80,30 @@ def test_nothing_installs_what_is_unpublished(pattern: re.Pattern[str]) -> None:
     before, _, after = texts["clients/csharp/README.md"].partition(mapping)
     texts["clients/csharp/README.md"] = before + after.replace("dotnet add package", "", 1)
     assert [name for name, text in texts.items() if pattern.search(text)] == []
+
+
+def test_no_python_package_asks_a_registry_for_another_of_ours() -> None:
+    listed = subprocess.check_output(["git", "ls-files", "*pyproject.toml"], cwd=ROOT, text=True)
+    assert "server/pyproject.toml" in listed.splitlines()
+    for name in listed.splitlines():
+        project = tomllib.loads((ROOT / name).read_text("utf-8")).get("project", {})
+        groups = [
+            project.get("dependencies", []),
+            *project.get("optional-dependencies", {}).values(),
+        ]
+        ours = [each for group in groups for each in group if each.lower().startswith("ticketing")]
+        assert ours == [], name
+
+
+def test_git_ignores_the_secrets_and_data_that_pages_and_hints_write() -> None:
+    written = ["secret", "new-secret", "old-cluster-secret", "secrets/admin-secret", "node.tar"]
+    written += ["backup.snap", "backup.snap.gz", "deploy/backup.snap", "certs/ca.key"]
+    names = ("secret-file", "cluster-secret-file", "admin-secret-file", "http-token-file")
+    written += [BY_NAME[name].example for name in names]
+    written.append(f"{BY_NAME['data-dir'].example}/identity")
+    command = ["git", "check-ignore", *written]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.stdout.splitlines() == written
 
 
 def test_compose_pulls_no_image() -> None:

@@ -21,8 +21,7 @@ def test_the_settings_table_is_that_of_the_code() -> None:
 def test_the_dependencies_are_those_of_the_package() -> None:
     project = tomllib.loads(README.with_name("pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
-    listed = [*project["dependencies"], *extras["fast"], *extras["native"]]
-    listed += extras["admin"]
+    listed = [*project["dependencies"], *extras["fast"], *extras["admin"]]
     lowest = {tuple(re.split(r">=|,", entry)[:2]) for entry in listed}
     table = README.read_text().split("## Dependencies")[1].split("\n\n")[1]
     assert set(re.findall(r"^\| ([a-z][\w-]*) \| ([\d.]+) ", table, re.MULTILINE)) == lowest
