@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import select
+import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +17,9 @@ from tests.programs.full_follower import with_a_full_follower
 from tests.programs.servers import ADMIN, Cluster, status
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, make_certificates
+
+ADVICE = "add unix:/run/ticketing/admin.sock to TICKETING_ADMIN_LISTEN"
+SECRET = {"TICKETING_ADMIN_SECRET": "the-admin-secret-of-this-test"}
 
 
 class Backups:
@@ -178,12 +183,40 @@ def test_a_unix_socket_is_preferred_because_it_has_no_tls(backups: Backups) -> N
     backups.server.close()
     backups.start("tls", admin_listen=f"127.0.0.1:0,unix:{backups.home}/a socket", **tls)
     variables = {f"TICKETING_{name.upper()}": value for name, value in tls.items()}
-    port, socket = backups.server.values("admin-listen")
-    backups.address = f"{port},unix:{backups.home}/out-of-sight, {socket} "
+    port, unix = backups.server.values("admin-listen")
+    backups.address = f"{port},unix:{backups.home}/out-of-sight, {unix} "
     backups.run(**variables)
     backups.run(0, "--tls-ca", str(made.ca), **variables)
     backups.address = port
-    assert "add unix:/run/ticketing/admin.socket" in backups.run(3, **variables)
+    assert ADVICE in backups.run(2, **variables)
+
+
+@pytest.mark.parametrize("name", ["TICKETING_ADMIN_LISTEN", "TICKETING_ADMIN_ADDRESS"])
+@pytest.mark.parametrize("words", [(), ("--tls-name", "a.example")], ids=["plain", "only a name"])
+def test_no_secret_goes_to_a_port_without_tls(
+    backups: Backups, name: str, words: tuple[str, ...]
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as stranger:
+        variables = SECRET | {"TICKETING_ADMIN_LISTEN": ""}
+        variables[name] = f"127.0.0.1:{stranger.getsockname()[1]}"
+        assert ADVICE in backups.run(2, *words, "--timeout=1s", **variables)
+        assert not select.select([stranger], [], [], 0)[0]
+
+
+def test_no_secret_goes_to_a_socket_that_any_user_could_have_made(backups: Backups) -> None:
+    (shared := backups.home / "tmp").mkdir()
+    shared.chmod(0o1777)
+    with socket.socket(socket.AF_UNIX) as stranger:
+        stranger.bind(f"{shared}/admin")
+        stranger.listen()
+        backups.address = f"unix:{shared}/admin,{backups.address}"
+        backups.run(0, "--timeout=1s", **SECRET)
+        assert not select.select([stranger], [], [], 0)[0]
+
+
+def test_a_stopped_server_is_named_as_the_cause(backups: Backups) -> None:
+    assert backups.server.terminate() == 0
+    assert "the server is stopped" in backups.run(3)
 
 
 @pytest.mark.parametrize("step", ["status", "snapshot", "restore"])
@@ -203,8 +236,15 @@ def test_wrong_settings_for_backups_are_named(backups: Backups) -> None:
         ("BACKUP_KEEP", "7 # days", "BACKUP_KEEP must be a number"),
         ("BACKUP_DIR", "~/backups", "must begin with /"),
         ("BACKUP_DIR", f"{backups.home}/bin/../data/backups", "outside the data directory"),
-        ("TICKETING_ADMIN_LISTEN", "", "set TICKETING_ADMIN_LISTEN"),
-        ("TICKETING_DATA_DIR", "", "only in memory"),
+        ("TICKETING_ADMIN_LISTEN", "", ADVICE),
+        ("TICKETING_DATA_DIR", "off", "only in memory"),
     ):
         assert cause in backups.run(2, **{name: value})
     assert not backups.folder.exists()
+
+
+def test_a_server_with_the_default_data_directory_is_backed_up(backups: Backups) -> None:
+    said = backups.run(2, TICKETING_DATA_DIR="", BACKUP_DIR="/var/lib/ticketing/data/backups")
+    assert "outside the data directory" in said
+    backups.run(TICKETING_DATA_DIR="")
+    assert len(backups.files()) == 1
