@@ -244,6 +244,7 @@ const SERVER = {
     "Type=notify",
     "EnvironmentFile=/etc/ticketing/environment",
     "ExecStartPre=+/bin/sh -c '! LC_ALL=C grep -aEnoH \"^[^#;=]*([^[:print:][:space:]]|[[:alnum:]][[:space:]]+[[:alnum:]])[^#;=]*=\" /etc/ticketing/environment || { echo \"<3>systemd would ignore a line of /etc/ticketing/environment: save the file without a byte order mark, and remove export or anything else before a name\"; exit 2; }'",
+    "ExecStartPre=+/bin/sh -c 'printenv TICKETING_DATA_DIR | grep -q . || ! LC_ALL=C grep -aEinoH \"data[-_]?dir[^a-z]\" /etc/ticketing/environment || { echo \"<3>TICKETING_DATA_DIR is commented out, empty or mistyped in /etc/ticketing/environment: name the directory that the server last used, or write TICKETING_DATA_DIR=off if it has been running in memory\"; exit 2; }'",
     "ExecStart=/usr/local/bin/ticketing-server",
     "ExecReload=/bin/sh -c 'kill -HUP $MAINPID'",
     "ExecReload=/usr/local/bin/ticketing-server --check-files",

@@ -58,7 +58,33 @@ pub fn find(file: &str) -> Vec<Mistake> {
         }));
         found.extend(swallowed(statement, &known));
     }
+    found.extend(commented_data_dir(file, &all));
     found
+}
+
+/// The server's default directory may be empty, or have tickets from before the line was turned
+/// off.
+fn commented_data_dir(file: &str, all: &[Statement]) -> Option<Mistake> {
+    const NAME: &str = "TICKETING_DATA_DIR";
+    let is_set = all.iter().any(|statement| {
+        statement.name == NAME && statement.assigned().is_some_and(|value| !value.is_empty())
+    });
+    let is_commented = |line: &str| {
+        let name = line.split_once('=').map(|(name, _)| name.trim());
+        name.is_some_and(|name| {
+            name != NAME && name.trim_start_matches(['#', ';', ' ', '\t']) == NAME
+        })
+    };
+    let at = file
+        .replace("\r\n", "\n")
+        .split(LINE_ENDS)
+        .position(is_commented)
+        .filter(|_| !is_set)?;
+    let problem = format!(
+        "is not set, because this line is a comment; name the directory that the server last \
+         used, or write {NAME}=off if it has been running in memory"
+    );
+    Some(Mistake::losing(at + 1, NAME, &problem))
 }
 
 /// Find a name that has an `=` or a line break inside it.

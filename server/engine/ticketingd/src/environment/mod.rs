@@ -68,7 +68,12 @@ pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
         let text = flags.flag(name).map(String::from).or_else(|| {
             std::env::var_os(variable(name)).map(|value| value.to_string_lossy().into_owned())
         });
-        text.is_some_and(|text| !["", "off"].contains(&trimmed(&text)))
+        text.is_some_and(|text| match trimmed(&text) {
+            "" => false,
+            // Memory mode is a choice, so no line is missing.
+            "off" => name == "data-dir",
+            _ => true,
+        })
     };
     let unset = GUARDS.iter().filter(|(names, needs)| {
         needs.is_none_or(is_set) && !names.iter().any(|name| is_set(name))
@@ -85,12 +90,12 @@ pub fn check_service(flags: &Given) -> Checked<Vec<String>> {
         return Ok(warnings);
     };
     let danger = if name == "data-dir" {
-        "grant keys that are still held"
+        "could grant keys that are still held"
     } else {
-        "admit callers that it must refuse"
+        "would admit callers that it must refuse"
     };
     Err(wrong!(
-        "{}\nwithout {}, the server would {danger}; correct that line",
+        "{}\nwithout {}, the server {danger}; correct that line",
         warnings.join("\n"),
         variable(name)
     ))
@@ -180,6 +185,10 @@ fn data_dir(path: &Path) -> Checked<String> {
         .add_variables([(name.clone().into(), value.into())].into_iter())
         .and_then(|()| given.path("data-dir"));
     match found {
+        Ok(Some(found)) if found == Path::new("off") => Err(wrong!(
+            "{} sets {name} to off, so the server has no data directory",
+            path.display()
+        )),
         // systemd starts a service in the root directory.
         Ok(Some(found)) => Ok(Path::new("/").join(found).display().to_string()),
         _ => {
