@@ -28,6 +28,17 @@ const SERVER = {
   "usualLease": "30s",
   "settings": [
     {
+      "name": "allow-plaintext",
+      "default": "off",
+      "takes": "on or off",
+      "about": "whether clients and nodes on other machines may connect without TLS, and whether other machines may open /status and the console, which have no TLS",
+      "kind": "choice",
+      "choices": [
+        "on",
+        "off"
+      ]
+    },
+    {
       "name": "relay",
       "default": "on",
       "takes": "on or off",
@@ -42,7 +53,7 @@ const SERVER = {
       "name": "failover-grace",
       "default": "5s",
       "takes": "a duration from 0 to 1h, with its unit (ms, s, m, h, d)",
-      "about": "how long clients have to reconnect after a restart or a change of leader, without losing their tickets or places; needs --data-dir",
+      "about": "how long clients have to reconnect after a restart or a change of leader, without losing their tickets or places; not with --data-dir off",
       "kind": "duration",
       "low": 0,
       "high": 3600000
@@ -112,7 +123,7 @@ const SERVER = {
       "name": "max-lease",
       "default": "1d",
       "takes": "a duration from 1ms to 4294967294ms, with its unit (ms, s, m, h, d)",
-      "about": "the longest lease that a client may ask for; longer ones get the error lease_too_long",
+      "about": "the longest lease that a client may ask for; longer ones get the error lease_too_long; with --data-dir off, a --restart-grace above 0 lowers the default to that time",
       "kind": "duration",
       "low": 1,
       "high": 4294967294
@@ -140,7 +151,7 @@ const SERVER = {
       "name": "restart-grace",
       "default": "0",
       "takes": "a duration from 0 to 30d, with its unit (ms, s, m, h, d)",
-      "about": "how long the server waits after a start before it grants anything, so that leases from before the restart can end; without --data-dir, you must choose a value (0 is possible) if other machines can connect; with --data-dir, which keeps tickets, only a server or a whole cluster that starts without data waits",
+      "about": "how long a server or a whole cluster that starts without data grants nothing, so that earlier leases can end; the default is 30s with --data-dir off, or if other machines can connect",
       "kind": "duration",
       "low": 0,
       "high": 2592000000

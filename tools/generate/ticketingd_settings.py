@@ -29,12 +29,12 @@ REWORDED = {
     "http-host": (
         " are always accepted",
         " are always accepted; unless you set this or --http-token-file, the console is off, and"
-        " in memory mode so is /status",
+        " without --data-dir so is /status",
     ),
     "http-token-file": (
-        " are answered",
-        " are answered; unless you set this or --http-host, the console is off, and in memory mode"
-        " so is /status",
+        " or a certificate",
+        " or a certificate; unless you set this or --http-host, the console is off, and without"
+        " --data-dir so is /status",
     ),
     "admin-listen": (
         " (gRPC in ticketing-server, Connect in ticketingd)",
@@ -127,7 +127,7 @@ def kind_of(setting: Setting) -> str:
             return f"Choice(&{literal(choices)})"
     if setting.name == "slot":
         return f"Count(0, {max(SIZES) - 1})"
-    if setting.takes == "the path of a directory":
+    if setting.takes == "off, or the path of a directory":
         return "Directory"
     if setting.parse not in _KINDS:
         raise SystemExit(f"ticketingd can't parse {setting.flag}: add a Kind, or add it to REFUSED")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 
-from ticketing_server.driver.logger import Value, readable
+from ticketing_server.driver.logger import Value, defused, readable
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_server.serve import Service
 from ticketing_server.settings import hints
@@ -23,8 +23,8 @@ def client_url(running: Service) -> str:
 
 
 def console_url(running: Service) -> str:
-    """Return the console's local URL, or "" if HTTP is disabled."""
-    if not running.http_addresses:
+    """Return the console's local URL, or "" if the console is off."""
+    if not running.http_addresses or running.settings.hides_keys:
         return ""
     return f"http://{_reachable(running.http_addresses[0])}/"
 
@@ -91,10 +91,11 @@ def text(running: Service) -> str:
             rows.append(("", f"its clients need the fingerprint {FINGERPRINT_STANDALONE.hex()}"))
     rows += [*_mode(running), ("engine", _lock_table(running))]
     rows += [("secret", _secrets(running)), *_try_it(running)]
-    rows.append(("console", console_url(running) or "off"))
+    off = "off: it needs --http-token-file" if running.http_addresses else "off"
+    rows.append(("console", console_url(running) or off))
     if running.admin_addresses:
         rows.append(("admin", ", ".join(map(str, running.admin_addresses))))
-    lines = "".join(f"  {name:<10} {value}\n" for name, value in rows)
+    lines = "".join(f"  {name:<10} {defused(value)}\n" for name, value in rows)
     state = "is ready"
     if settings.cluster is not None:
         state = "has started, and will serve clients as soon as a majority of the nodes is running"

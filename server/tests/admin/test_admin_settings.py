@@ -38,8 +38,10 @@ def test_loopback_and_unix_sockets_need_nothing_more() -> None:
 def test_other_addresses_need_tls_and_a_secret_or_client_certificates() -> None:
     assert refusal({"admin-listen": "0.0.0.0:5229"}) == (
         "--admin-listen 0.0.0.0:5229: other machines may connect, so the server needs TLS"
-        " (--admin-tls-cert, --admin-tls-key); and a secret (--admin-secret-file) or client"
-        " certificates (--admin-tls-client-ca), because anyone could end tickets\n"
+        " (--admin-tls-cert, --admin-tls-key)\n"
+        "--admin-listen 0.0.0.0:5229: other machines may connect, so the server needs a secret"
+        " (--admin-secret-file) or client certificates (--admin-tls-client-ca), because anyone"
+        " could end tickets\n"
         "  try: (umask 077; ticketing-server secret > admin.secret) && ticketing-server"
         " --admin-listen 0.0.0.0:5229 --admin-tls-cert admin.pem --admin-tls-key admin.key"
         " --admin-secret-file admin.secret"
@@ -93,6 +95,7 @@ def test_a_secret_is_given_once(tmp_path: Path) -> None:
 def test_an_admin_setting_without_effect_gets_a_warning(tmp_path: Path) -> None:
     path = tmp_path / "admin.secret"
     path.write_text(SECRET)
+    path.chmod(0o600)
     warning = "--admin-secret-file has no effect, because --admin-listen and --http-listen are off"
     assert warning in given({"admin-secret-file": str(path), "http-listen": "off"}).warnings
     # When HTTP is enabled, the console uses the admin secret, so the server must not warn that the

@@ -194,7 +194,7 @@ def test_lease_bounds() -> None:
     number = driver.acquire(client, lease_ms=1001)
     name, fields = only(client)
     assert (name, fields["request_id"], fields["code"]) == ("error", number, 2)
-    assert fields["text"] == b"lease_ms must be 1 to 1000 (got 1001)"
+    assert fields["text"] == b"lease_ms must be 1 to 1000, the server's --max-lease (got 1001)"
     token = driver.hold(client, lease_ms=1000)
     driver.request(client, "extend", token=token, lease_ms=4_294_967_294, key=b"k")
     driver.turn()

@@ -17,6 +17,7 @@ from ticketing_server.testing import ServerProcess
 
 
 def settings_of(**flags: str) -> Settings:
+    flags = {"data_dir": "off", "restart_grace": "0"} | flags
     return load(gather({name.replace("_", "-"): [text] for name, text in flags.items()}, {}))
 
 

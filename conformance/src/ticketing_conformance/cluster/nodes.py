@@ -150,6 +150,8 @@ class Cluster:
     def _node(self, slot: int) -> RealServer:
         flags = self._flags(slot, self.plan.flags_of.get(slot, ()))
         environment = {"TICKETING_CLUSTER_SECRET": CLUSTER_SECRET, **self.plan.environment}
+        if self.network is not None:
+            environment["TICKETING_ALLOW_PLAINTEXT"] = "on"
         command = self._command(slot, self.plan.program_of.get(slot, self.plan.program))
         return RealServer(
             flags, environment, command, listen=self.clients[slot], http_listen=self._http[slot]

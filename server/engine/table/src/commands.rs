@@ -586,7 +586,7 @@ impl Table {
         self.counts.count(op, Answer::Error);
         if (1..=LEASE_MS_MAX).contains(&lease_ms) {
             let text = format!(
-                "lease_ms must be 1 to {} (got {lease_ms})",
+                "lease_ms must be 1 to {}, the server's --max-lease (got {lease_ms})",
                 self.limits.max_lease_ms()
             );
             wire::error(

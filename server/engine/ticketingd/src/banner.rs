@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use ticketing_node::logger::{Level, Value};
+use ticketing_node::logger::{defused, Level, Value};
 
 use crate::driver::core::Core;
 use crate::driver::Server;
@@ -75,7 +75,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             .map(|address| format!("http://{}/{name}", address.reachable()))
     };
     let console = page("")
-        .filter(|_| settings.status.has_console)
+        .filter(|_| settings.status.has_console && !settings.hides_keys())
         .unwrap_or_default();
     if settings.logs_json {
         let mut fields = vec![
@@ -138,7 +138,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
         (
             "status",
             page("status")
-                .filter(|_| settings.status.is_on)
+                .filter(|_| settings.status.is_on && !settings.hides_keys())
                 .unwrap_or_default(),
         ),
         ("console", console),
@@ -182,7 +182,7 @@ fn describe_mode(settings: &Settings, is_new: bool) -> String {
     );
     format!(
         "{mode}; data is in {}{}",
-        path.display(),
+        defused(path.as_os_str().as_encoded_bytes()),
         if is_new { &new } else { "" }
     )
 }

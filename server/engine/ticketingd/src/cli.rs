@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use lexopt::{Arg, ValueExt};
 use ticketing_node::dispatcher::Limits;
-use ticketing_node::logger::{Level, Logger, Value};
+use ticketing_node::logger::{defused, Level, Logger, Value};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
 use crate::banner::announce;
@@ -35,9 +35,9 @@ usage: ticketingd [--SETTING VALUE ...] [--check | --check-files | --print-setti
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
 Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
-in memory. With --data-dir, they survive a restart. With --cluster, --slot and --data-dir, it is a node
-of a cluster. With --http-host localhost, it serves the console. For gRPC or clients of protocol
-version 3, use ticketing-server.
+in ~/.local/state/ticketing. With --cluster, --slot and --data-dir, it is a node of a cluster. With
+--http-host localhost, it serves the console. For gRPC or clients of protocol version 3, use
+ticketing-server.
 
   --check           test whether the server would start, then exit
   --check-files     test only the settings, secrets and certificates, then exit; works beside a running server
@@ -258,13 +258,19 @@ fn settings_text(given: &Given, settings: &Settings) -> String {
     let row = |name: &str, text: &str, source| {
         format!(
             "{name:<20} {:<28} {source}",
-            if text.is_empty() { "-" } else { text }
+            defused(if text.is_empty() { "-" } else { text }.as_bytes())
         )
     };
     let default = |name| match (name, &settings.cluster) {
         ("listen", _) => Some(joined(&settings.listen, ",")),
         ("http-listen", _) => Some(joined(&settings.http_listen, ",")),
         ("keepalive", _) => Some(show_duration(settings.limits.keepalive_s * 1000)),
+        ("restart-grace", _) => Some(show_duration(settings.limits.restart_grace_ms)),
+        ("max-lease", _) => Some(show_duration(settings.limits.max_lease_ms)),
+        ("data-dir", _) => Some(match &settings.data_dir {
+            Some(path) => path.display().to_string(),
+            None => "off".into(),
+        }),
         ("peer-listen", Some(cluster)) => Some(joined(&cluster.peer_listen, ",")),
         ("advertise", Some(cluster)) => {
             Some(cluster.clients[usize::from(cluster.slot)].to_string())

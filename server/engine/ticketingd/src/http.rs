@@ -94,6 +94,10 @@ pub struct Guards {
     pub pages: Option<Guard>,
     /// Has the admin secrets. None if the console is off.
     pub console: Option<Guard>,
+    /// Whether a server without a token shows keys to nobody, not even to this machine.
+    pub needs_token: bool,
+    /// Whether other machines may send a token and see keys.
+    pub allows_plaintext: bool,
 }
 
 impl Guards {
@@ -111,13 +115,18 @@ impl Guards {
             .filter(|_| page == Guarded::Status || self.console.is_some())
         else {
             let what = if page == Guarded::Status {
-                "In memory mode, /status"
+                "Without --data-dir, /status"
             } else {
                 "The console"
             };
+            let or_host = if self.needs_token {
+                ""
+            } else {
+                " or with --http-host localhost"
+            };
             let text = format!(
                 "{what} is off by default, because it shows keys. To turn it on, start the \
-                 server with --http-token-file or with --http-host localhost."
+                 server with --http-token-file{or_host}."
             );
             return deny("404 Not Found", &text, None);
         };
@@ -141,10 +150,17 @@ impl Guards {
             }
             _ if !request.has_right_method => deny(WRONG_METHOD.0, WRONG_METHOD.1, None),
             Guarded::Action(_) => self.admit_action(request, is_local),
+            _ if !is_local && !self.allows_plaintext => {
+                let text = "This port has no TLS, so only this machine can see keys and clients. \
+                            Use a tunnel, such as: ssh -L 5228:127.0.0.1:5228 HOST. If you trust \
+                            the network, start the server with --allow-plaintext on and \
+                            --http-token-file.";
+                deny(FORBIDDEN, text, None)
+            }
             // The page has no data, and must load before it can ask for the token.
             Guarded::Asset(_) => Ok(""),
             Guarded::Status | Guarded::Query(_) => {
-                admit_reader(guard, request, is_local).map(|()| "")
+                self.admit_reader(guard, request, is_local).map(|()| "")
             }
         }
     }
@@ -178,21 +194,32 @@ impl Guards {
             }
         }
     }
-}
 
-fn admit_reader(guard: &Guard, request: &GuardedRequest, is_local: bool) -> Result<(), Denial> {
-    match guard.admit(request.authorization.as_deref()) {
-        Ok(None) if !is_local || request.is_forwarded => {
-            let text = "Only this machine can see keys and clients. To allow others, such as the \
+    fn admit_reader(
+        &self,
+        guard: &Guard,
+        request: &GuardedRequest,
+        is_local: bool,
+    ) -> Result<(), Denial> {
+        match guard.admit(request.authorization.as_deref()) {
+            Ok(None) if self.needs_token => {
+                let text = "Clients must authenticate, so this page needs a token too. Start the \
+                        server with --http-token-file.";
+                deny(FORBIDDEN, text, None)
+            }
+            Ok(None) if !is_local || request.is_forwarded => {
+                let text =
+                    "Only this machine can see keys and clients. To allow others, such as the \
                         host of a container, start the server with --http-token-file.";
-            deny(FORBIDDEN, text, None)
-        }
-        Ok(_) => Ok(()),
-        Err(_) => {
-            let text =
+                deny(FORBIDDEN, text, None)
+            }
+            Ok(_) => Ok(()),
+            Err(_) => {
+                let text =
                 "This page needs the header 'Authorization: Bearer TOKEN', with the token from \
                  --http-token-file.";
-            deny(UNAUTHORIZED, text, Some("http_unauthorized"))
+                deny(UNAUTHORIZED, text, Some("http_unauthorized"))
+            }
         }
     }
 }

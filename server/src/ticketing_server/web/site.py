@@ -103,6 +103,10 @@ class Site:
 
     The callback receives two arguments: a reason string and the rejected request.
     """
+    needs_token: bool = False
+    """Whether a server without a token shows keys to nobody, not even to this machine."""
+    allows_plaintext: bool = False
+    """Whether other machines may send a token and see keys."""
     _assets: Mapping[str, Asset] = field(default_factory=load_assets)
 
     def respond(self, request: Request) -> Answer:
@@ -130,6 +134,13 @@ class Site:
             return refused(404, f"This page doesn't exist. There are: {' '.join(_PATHS)}")
         if request.method not in ("GET", "HEAD"):
             return refused(405, "Use GET or HEAD.", ("Allow", "GET, HEAD"))
+        if path not in _OPEN and not (request.is_local or self.allows_plaintext):
+            return refused(
+                403,
+                "This port has no TLS, so only this machine can see keys and clients. Use a tunnel,"
+                " such as: ssh -L 5228:127.0.0.1:5228 HOST. If you trust the network, start the"
+                " server with --allow-plaintext on and --http-token-file.",
+            )
         if name in self.queries.names:
             return self._check_token(request) or self.queries.answer(name, request)
         return self._page(path, request)
@@ -181,6 +192,12 @@ class Site:
     def _check_token(self, request: Request) -> Response | None:
         """Return an error response, or None if the requester may see keys and labels."""
         if not self.token:
+            if self.needs_token:
+                return refused(
+                    403,
+                    "Clients must authenticate, so this page needs a token too. Start the server"
+                    " with --http-token-file.",
+                )
             if request.is_local and not any(name in request.headers for name in _FORWARDED):
                 return None
             return refused(

@@ -94,7 +94,7 @@ def pages(program: list[str]) -> Iterator[Pages]:
 @pytest.fixture
 def guarded(program: list[str], stack: ExitStack, tmp_path: Path) -> Pages:
     (tmp_path / "token").write_text(TOKEN)
-    return Pages(program, stack, http_token_file=str(tmp_path / "token"))
+    return Pages(program, stack, http_token_file=str(tmp_path / "token"), allow_plaintext="on")
 
 
 class TestHost:
@@ -192,6 +192,32 @@ def test_beyond_loopback_it_needs_the_token(guarded: Pages) -> None:
     for wrong in (f"Bearer {TOKEN}x", "Bearer", f"Basic {TOKEN}", TOKEN, "Bearer \xff", ""):
         assert guarded.get("/status", local=False, authorization=wrong).status == 401
     assert guarded.denied == ["unauthorized"] * 6
+
+
+def test_other_machines_see_no_keys_in_plain_text(program, stack, tmp_path):
+    (tmp_path / "token").write_text(TOKEN)
+    pages = Pages(program, stack, http_token_file=str(tmp_path / "token"))
+    for path in ("/", "/status", "/console/keys"):
+        answer = pages.get(path, local=False, authorization=f"Bearer {TOKEN}")
+        assert (answer.status, b"ssh -L" in answer.body) == (403, True)
+        assert pages.get(path, authorization=f"Bearer {TOKEN}").status == 200
+    for path in ("/metrics", "/healthz", "/readyz"):
+        assert pages.get(path, local=False).status == 200
+
+
+def test_plain_text_needs_the_token_too(program, stack):
+    pages = Pages(program, stack, allow_plaintext="on", **CONSOLE)
+    assert pages.get("/status", local=False).status == 403
+
+
+def test_if_clients_need_a_secret_so_does_this_machine(program, stack):
+    no_token = {"TICKETING_HTTP_TOKEN_FILE": ""}
+    pages = Pages(program, stack, secret=TOKEN * 2, env=no_token, **CONSOLE)
+    for path in ("/status", "/console/keys"):
+        answer = pages.get(path)
+        assert (answer.status, b"--http-token-file" in answer.body) == (403, True)
+    for path in ("/metrics", "/healthz", "/readyz"):
+        assert pages.get(path).status == 200
 
 
 def test_a_token_is_asked_for_on_loopback_too(guarded: Pages) -> None:

@@ -22,8 +22,8 @@ def data(tmp_path: Path) -> str:
     return str(tmp_path / "data")
 
 
-def test_memory_mode_needs_nothing() -> None:
-    settings = settings_of()
+def test_memory_mode_is_chosen_with_off() -> None:
+    settings = settings_of(data_dir="off")
     assert (settings.mode, settings.data_dir, settings.cluster) == ("memory", None, None)
 
 
@@ -119,7 +119,8 @@ def test_what_has_no_effect_without_a_cluster_is_refused(given: dict[str, str], 
 
 
 def test_nodes_beyond_loopback_need_a_secret_of_their_own(data: str, tmp_path: Path) -> None:
-    secret = {"TICKETING_SECRET": GOOD_SECRET}
+    plain = {"TICKETING_ALLOW_PLAINTEXT": "on"}
+    secret = {"TICKETING_SECRET": GOOD_SECRET, **plain}
     text = refusal_of(secret, cluster=FAR, slot="0", data_dir=data)
     assert "because other machines may reach the peer address 10.0.0.3:7002" in text
     assert "cluster-secret-file" in corrected(text)[1]
@@ -128,12 +129,11 @@ def test_nodes_beyond_loopback_need_a_secret_of_their_own(data: str, tmp_path: P
     assert cluster is not None
     assert [s.value for s in cluster.secrets] == [GOOD_SECRET[::-1].encode()]
     path = tmp_path / "cluster.secret"
-    path.write_text(f"one {GOOD_SECRET}\n")
-    settings = settings_of(cluster=FAR, slot="0", data_dir=data, cluster_secret_file=str(path))
-    assert any("--peer-tls-" in warning for warning in settings.warnings)
-    path.chmod(0o604)
     path.write_text("one short\n")
-    settings = settings_of(cluster=FAR, slot="0", data_dir=data, cluster_secret_file=str(path))
+    path.chmod(0o604)
+    settings = settings_of(
+        plain, cluster=FAR, slot="0", data_dir=data, cluster_secret_file=str(path)
+    )
     assert "cluster secrets: the secret 'line-1' is shorter than 16 bytes" in str(settings.warnings)
     assert f"every user of this machine can read or write {path}" in settings.warnings
     assert settings.cluster is not None
@@ -165,14 +165,8 @@ def test_a_data_dir_is_a_folder_or_can_be_made(tmp_path: Path) -> None:
 
 
 def test_only_a_grace_that_would_have_no_effect_is_refused(data: str) -> None:
-    assert "has no effect without --data-dir" in refusal_of(failover_grace="5s")
+    assert "no effect without a data directory" in refusal_of(data_dir="off", failover_grace="5s")
     assert settings_of(data_dir=data, restart_grace="30s").limits.restart_grace_ms == 30_000
-
-
-def test_durable_mode_beyond_loopback_needs_no_restart_grace(data: str) -> None:
-    secret = {"TICKETING_SECRET": GOOD_SECRET}
-    assert settings_of(secret, listen="0.0.0.0:5225", data_dir=data).mode == "durable"
-    assert "With --data-dir, a restart" in refusal_of(secret, listen="0.0.0.0:5225")
 
 
 @pytest.mark.parametrize(
@@ -186,6 +180,7 @@ def test_durable_mode_beyond_loopback_needs_no_restart_grace(data: str) -> None:
 def test_a_token_file_reads_like_the_clean_one(form: str, encoding: str, tmp_path: Path) -> None:
     path = tmp_path / "token"
     path.write_bytes(form.format(GOOD_SECRET).encode(encoding))
+    path.chmod(0o600)
     settings = settings_of(http_token_file=str(path))
     assert replace(settings, http_token_file=None) == replace(settings_of(), http_token=GOOD_SECRET)
 
@@ -211,7 +206,3 @@ def test_a_token_that_could_mean_two_is_refused(form: str, cause: str, tmp_path:
 def test_an_invalid_token_file_is_refused(text: str, tmp_path: Path) -> None:
     (path := tmp_path / "token").write_text(text)
     assert "one token" in refusal_of(http_token_file=str(path))
-
-
-def test_http_beyond_loopback_without_a_token() -> None:
-    assert settings_of(http_listen="0.0.0.0:1").warnings

@@ -115,7 +115,7 @@ class TestExitCodes:
         with socket.create_server(("127.0.0.1", 0)) as taken:
             address = f"127.0.0.1:{taken.getsockname()[1]}"
             flags = {"--listen": "127.0.0.1:0", "--http-listen": "off", flag: address}
-            arguments = [part for pair in flags.items() for part in pair]
+            arguments = ["--data-dir=off", *(part for pair in flags.items() for part in pair)]
             for extra in ((), ("--check",)):
                 done = run(program, *arguments, *extra)
                 assert done.returncode == 3
@@ -142,8 +142,7 @@ class TestExitCodes:
             program,
             "--listen",
             "no-such-host.invalid:0",
-            "--restart-grace",
-            "0",
+            "--allow-plaintext=on",
             TICKETING_SECRET=SECRET,
         )
         assert done.returncode == 3

@@ -81,8 +81,10 @@ def test_a_setting_is_supported_or_refused(program: list[str], setting: Setting)
             assert done.returncode == 2
             assert re.search(rf"{called} is not supported.* use ticketing-server", done.stderr)
         return
+    if setting.name == "data-dir":
+        return
     assert defaults[setting.name] == (setting.default or "-")
-    if setting.takes == "the path of a file" or setting.name == "data-dir":
+    if setting.takes == "the path of a file":
         return
     bounds = [int(n.replace(",", "")) for n in re.findall(r"\d[\d,]*", setting.takes)]
     edges = [str(bound + step) for bound in bounds for step in (-1, 0, 1)]
@@ -95,7 +97,8 @@ def test_a_setting_is_supported_or_refused(program: list[str], setting: Setting)
         else:
             # The reference checks this minimum after parsing, because it depends on the mode.
             code = 2 if setting.name == "max-memory" and value < 128 << 20 else 0
-        safe = {"TICKETING_SECRET": SECRET, "TICKETING_RESTART_GRACE": "0"}
+        safe = {"TICKETING_SECRET": SECRET, "TICKETING_ALLOW_PLAINTEXT": "on"}
+        safe |= {"TICKETING_ADMIN_SECRET": SECRET[::-1]}
         safe |= NEEDS.get(setting.name, {})
         done = run(program, "--print-settings", **safe | {setting.env: f" {text}\r"})
         assert done.returncode == code, (text, done.stderr)
@@ -105,7 +108,7 @@ def test_a_setting_is_supported_or_refused(program: list[str], setting: Setting)
     ("words", "variables", "cause"),
     [
         ("--listen=0.0.0.0:0 --restart-grace=0", {}, "needs a secret"),
-        ("--listen=locks.invalid:0", {"TICKETING_SECRET": SECRET}, "a value for --restart-grace"),
+        ("--listen=locks.invalid:0", {"TICKETING_SECRET": SECRET}, "needs TLS"),
         ("--listen-v3=127.0.0.1:0", NODE, "must keep all nodes on ticketing-server"),
         ("", {"export TICKETING_LOOP": "asyncio"}, "remove the setting"),
         ("--cluster-secret-file=absent", NODE, "are both set"),

@@ -2,20 +2,10 @@
 
 use super::reader::{line_ends, statements, Statement, LINE_ENDS};
 use crate::settings::as_written::{is_wrapped, trimmed};
-use crate::settings::sources::all_variables;
+use crate::settings::sources::{all_variables, OTHER_VARIABLES};
 
 const PREFIX: &str = "TICKETING_";
-/// The variables of the backups, the admin commands and the clients, which may share the file.
-const OTHER_VARIABLES: [&str; 8] = [
-    "BACKUP_DIR",
-    "BACKUP_KEEP",
-    "TICKETING_ADMIN_ADDRESS",
-    "TICKETING_CA_FILE",
-    "TICKETING_CLIENT_CERT_FILE",
-    "TICKETING_CLIENT_KEY_FILE",
-    "TICKETING_NAME",
-    "TICKETING_URL",
-];
+const BACKUP_VARIABLES: [&str; 2] = ["BACKUP_DIR", "BACKUP_KEEP"];
 const TYPOS_MAX: usize = 2;
 
 pub struct Mistake {
@@ -43,14 +33,18 @@ impl Mistake {
 }
 
 pub fn find(file: &str) -> Vec<Mistake> {
-    let known = Vec::from_iter(all_variables().chain(OTHER_VARIABLES.map(String::from)));
+    let known = Vec::from_iter(all_variables().chain(BACKUP_VARIABLES.map(String::from)));
     let all = statements(file);
     let mut found = Vec::new();
     for (at, statement) in all.iter().enumerate() {
         found.extend(cut_in_two(statement, all.get(at + 1), &known).or_else(|| {
             match statement.assigned() {
                 None => dropped(statement, &known),
-                Some(value) if known.iter().any(|name| name == statement.name) => {
+                // The admin commands and the clients may share the file.
+                Some(value)
+                    if known.iter().any(|name| name == statement.name)
+                        || OTHER_VARIABLES.contains(&statement.name) =>
+                {
                     altered(statement, value, &all[at + 1..])
                 }
                 Some(_) => misnamed(statement, &known),

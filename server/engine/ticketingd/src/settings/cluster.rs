@@ -10,7 +10,7 @@ use super::error::{wrong, Checked};
 use super::sources::{Given, CLUSTER_SECRET_VARIABLE};
 use super::tls::TlsFiles;
 use super::values::Address;
-use super::{load_secrets, public_file, secrets, tls_files};
+use super::{load_secrets, names_data_dir, secrets, tls_files};
 
 const ONLY_IN_CLUSTERS: [&str; 8] = [
     "slot",
@@ -59,7 +59,7 @@ impl ClusterSettings {
         }
         let (peers, mut clients): (Vec<_>, Vec<_>) = nodes(given)?.into_iter().unzip();
         let slot = slot(given, given_slot, peers.len())?;
-        if !given.has("data-dir") {
+        if !names_data_dir(given) {
             let called = given.called("cluster");
             return Err(wrong!(
                 "{called} also needs --data-dir, because a node must remember what it has promised"
@@ -68,7 +68,7 @@ impl ClusterSettings {
         if given.has("advertise") {
             clients[slot] = given.addresses("advertise")?.remove(0);
         }
-        let settings = ClusterSettings {
+        Ok(Some(ClusterSettings {
             slot: slot as u8,
             peer_listen: match given.has("peer-listen") {
                 true => given.addresses("peer-listen")?,
@@ -85,26 +85,7 @@ impl ClusterSettings {
             )?,
             tls: tls_files(given, "peer-", tls_warnings)?,
             relays: given.number("relay")? == 0,
-        };
-        settings.check_reachable(given)?;
-        Ok(Some(settings))
-    }
-
-    fn check_reachable(&self, given: &Given) -> Checked<()> {
-        match self
-            .peers
-            .iter()
-            .chain(&self.peer_listen)
-            .find(|address| !address.is_local())
-        {
-            Some(exposed) if self.secrets.is_empty() => Err(wrong!(
-                "{} needs a secret that all nodes share (--cluster-secret-file or \
-                 {CLUSTER_SECRET_VARIABLE}), because other machines may reach the peer address \
-                 {exposed} and could pretend to be a node; `ticketingd secret` prints one",
-                given.called("cluster")
-            )),
-            _ => Ok(()),
-        }
+        }))
     }
 
     /// Return what this node asks of clients, for the card with which it introduces itself to its
@@ -136,14 +117,9 @@ impl ClusterSettings {
     }
 
     pub fn warnings(&self) -> Vec<String> {
-        let weak = secrets::weak(&self.secrets)
+        secrets::weak(&self.secrets)
             .into_iter()
-            .map(|warning| format!("cluster secrets: {warning}"));
-        let is_plain = self.tls.is_none() && !self.peers.iter().all(Address::is_local);
-        let plain = "the nodes' connections to each other are not encrypted, because there is no \
-                     --peer-tls-cert";
-        weak.chain(public_file(&self.secret_file))
-            .chain(is_plain.then(|| plain.into()))
+            .map(|warning| format!("cluster secrets: {warning}"))
             .collect()
     }
 }

@@ -54,9 +54,9 @@ pub struct Budget {
 
 impl Budget {
     /// Lower the limits that weren't set until they fit into `--max-memory`, if that is set.
-    pub fn apply(given: &Given, limits: &mut Limits) -> Checked<Self> {
+    pub fn apply(given: &Given, is_on_disk: bool, limits: &mut Limits) -> Checked<Self> {
         let unsent_bytes = limits.connections * limits.unsent_bytes;
-        let mut claims = claims(given, limits);
+        let mut claims = claims(given, is_on_disk, limits);
         let Some(max_bytes) = max_bytes(given)? else {
             let worst_bytes =
                 BASE_BYTES + unsent_bytes + claims.iter().map(Claim::bytes).sum::<u64>();
@@ -94,7 +94,10 @@ impl Budget {
                 let mut defaults = super::limits(&Given::default())?;
                 let derived = share(
                     available,
-                    self::claims(given, &mut defaults).iter().take(3).collect(),
+                    self::claims(given, is_on_disk, &mut defaults)
+                        .iter()
+                        .take(3)
+                        .collect(),
                 );
                 derived
                     .into_iter()
@@ -167,7 +170,7 @@ fn max_bytes(given: &Given) -> Checked<Option<u64>> {
 
 /// Return the claims of connections, waiters and held keys, and that of handshakes if they have
 /// their own limit.
-fn claims<'a>(given: &Given, limits: &'a mut Limits) -> Vec<Claim<'a>> {
+fn claims<'a>(given: &Given, is_on_disk: bool, limits: &'a mut Limits) -> Vec<Claim<'a>> {
     let claim = |name, limit, cost_bytes, weight| Claim {
         name,
         limit,
@@ -190,7 +193,7 @@ fn claims<'a>(given: &Given, limits: &'a mut Limits) -> Vec<Claim<'a>> {
             handshakes.cost_bytes
         };
     let in_table = |bytes, in_snapshot| {
-        if given.has("data-dir") {
+        if is_on_disk {
             2 * bytes + SNAPSHOT_COPIES * in_snapshot
         } else {
             bytes

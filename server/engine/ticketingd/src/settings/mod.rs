@@ -9,8 +9,10 @@ mod disk_size;
 pub mod error;
 pub(crate) mod lines;
 pub mod memory;
+mod open_ports;
 pub mod permissions;
 pub mod privileges;
+mod restarts;
 pub mod secrets;
 pub mod sources;
 pub mod status;
@@ -18,12 +20,12 @@ pub mod table;
 pub mod tls;
 pub mod values;
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{channel, Receiver, Sender};
 
 use ticketing_node::dispatcher::{Limits, Secret};
-use ticketing_node::formats_gen::IDENTITY_FILE;
 use ticketing_node::logger::Level;
 use ticketing_table::constants_gen::KEEPALIVE_S_CLUSTER;
 
@@ -73,6 +75,7 @@ pub struct Settings {
     pub tls: Option<TlsFiles>,
     /// The warnings from each load of the TLS files.
     pub tls_warnings: Receiver<String>,
+    pub allows_plaintext: bool,
     pub data_dir: Option<PathBuf>,
     pub cluster: Option<ClusterSettings>,
     pub failover_grace_ms: u64,
@@ -86,7 +89,6 @@ pub struct Settings {
 impl Settings {
     pub fn load(given: &Given) -> Checked<Self> {
         let mut limits = limits(given)?;
-        let memory = Budget::apply(given, &mut limits)?;
         let (warn, tls_warnings) = channel();
         let admin = AdminSettings::load(given, warn.clone())?;
         let cluster = ClusterSettings::load(given, warn.clone())?;
@@ -94,13 +96,18 @@ impl Settings {
         let peer_secrets = cluster
             .as_ref()
             .map_or(Vec::new(), |cluster| cluster.secrets.clone());
+        let listen = match &cluster {
+            Some(cluster) if !given.has("listen") => cluster.default_listen(given)?,
+            _ => given.addresses("listen")?,
+        };
+        let data_dir = data_dir(given, &listen)?;
+        restarts::set_restart_grace(given, &listen, data_dir.is_none(), &mut limits);
+        let memory = Budget::apply(given, data_dir.is_some(), &mut limits)?;
         let settings = Settings {
-            listen: match &cluster {
-                Some(cluster) if !given.has("listen") => cluster.default_listen(given)?,
-                _ => given.addresses("listen")?,
-            },
+            listen,
             http_listen: http_listen(given)?,
-            data_dir: data_dir(given)?,
+            allows_plaintext: given.number("allow-plaintext")? == 0,
+            data_dir,
             failover_grace_ms: given.number("failover-grace")?,
             limits,
             memory,
@@ -121,7 +128,7 @@ impl Settings {
             tls_warnings,
             ready_file: ready_file(given)?,
         };
-        settings.check_reachable(given)?;
+        open_ports::check(given, &settings)?;
         Ok(settings)
     }
 
@@ -153,46 +160,44 @@ impl Settings {
             .collect()
     }
 
-    fn check_reachable(&self, given: &Given) -> Checked<()> {
-        let Some(exposed) = self.listen.iter().find(|address| !address.is_local()) else {
-            return Ok(());
-        };
-        let needs = [
-            self.access.secrets.is_empty().then_some(
-                "a secret (--secret-file), because anyone could take and release locks: \
-                 `ticketingd secret` prints one",
-            ),
-            (self.data_dir.is_none() && !given.has("restart-grace")).then_some(
-                "a value for --restart-grace, because a restart forgets all tickets: the longest \
-                 lease of your clients is safe, 0 grants at once. With --data-dir, a restart \
-                 forgets nothing",
-            ),
+    /// Whether clients need a secret or a certificate.
+    pub fn authenticates_clients(&self) -> bool {
+        !self.access.secrets.is_empty()
+            || self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
+    }
+
+    /// Whether `/status` and the console are closed, because they would be a way around that.
+    pub fn hides_keys(&self) -> bool {
+        self.authenticates_clients() && self.status.token.is_none()
+    }
+
+    /// Return a warning for each file with a secret or a private key that is open to all users.
+    fn public_files(&self) -> impl Iterator<Item = String> + '_ {
+        let cluster = self.cluster.as_ref();
+        let secrets = [
+            self.access.secret_file.as_ref(),
+            self.admin.secret_file.as_ref(),
+            self.status.token_file.as_ref(),
+            cluster.and_then(|cluster| cluster.secret_file.as_ref()),
         ];
-        let needs = needs
+        let of_peers = cluster.and_then(|cluster| cluster.tls.as_ref());
+        let keys = [self.tls.as_ref(), self.admin.tls.as_ref(), of_peers]
+            .map(|files| files.map(|files| &files.key));
+        BTreeSet::from_iter(secrets.into_iter().chain(keys).flatten())
             .into_iter()
-            .flatten()
-            .collect::<Vec<_>>()
-            .join("; and ");
-        if needs.is_empty() {
-            return Ok(());
-        }
-        Err(wrong!(
-            "{} {exposed}: other machines may connect, so the server needs {needs}",
-            given.called("listen")
-        ))
+            .filter(|path| permissions::is_public(path))
+            .map(|path| {
+                let path = path.display();
+                format!("every user of this machine can read or write {path}")
+            })
     }
 
     /// `allowed_memory` is the system's limit on the memory of this process, and its source.
     pub fn warnings(&self, given: &Given, allowed_memory: Option<(u64, &str)>) -> Vec<String> {
         let mut found = self.access.warnings();
         found.extend(self.cluster.iter().flat_map(ClusterSettings::warnings));
-        found.extend(public_file(&self.access.secret_file));
-        if self.tls.is_none() {
-            let exposed = self.listen.iter().filter(|address| !address.is_local());
-            found.extend(exposed.map(|address| {
-                format!("other machines may reach {address}, which does not use TLS")
-            }));
-        } else if self.listen.iter().all(Address::is_unix) {
+        found.extend(self.public_files());
+        if self.tls.is_some() && self.listen.iter().all(Address::is_unix) {
             found.push("--tls-cert has no effect, because --listen has no TCP address".into());
         }
         for (variable, secret) in given.secret_variables() {
@@ -203,10 +208,15 @@ impl Settings {
                 found.push(format!("{variable} {problem}"));
             }
         }
-        found.extend(self.status.warnings(given, &self.http_listen));
+        found.extend(status::warnings(given, self));
         found.extend(self.admin.warnings(given, self.status.has_console));
         found.extend(self.memory.warnings(allowed_memory));
-        found.extend(self.data_dir.is_none().then(unused_data).flatten());
+        found.extend(
+            self.data_dir
+                .is_none()
+                .then(restarts::unused_data)
+                .flatten(),
+        );
         #[cfg(unix)]
         found.extend(
             self.data_dir
@@ -215,35 +225,6 @@ impl Settings {
         );
         [found, given.warnings.clone()].concat()
     }
-}
-
-/// Return a warning if the service's state directory, or a folder in it, has a server's data.
-fn unused_data() -> Option<String> {
-    let named = std::env::var_os("STATE_DIRECTORY").filter(|value| !value.is_empty())?;
-    let mut folders = std::env::split_paths(&named).flat_map(|state| {
-        let inner = state
-            .read_dir()
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path());
-        [state].into_iter().chain(inner)
-    });
-    let used = folders.find(|folder| folder.join(IDENTITY_FILE).exists())?;
-    Some(format!(
-        "{} has a server's data, but this server runs in memory, and may grant keys that are \
-         still held; set TICKETING_DATA_DIR to use the data",
-        used.display()
-    ))
-}
-
-/// Return a warning if a file of secrets is open to all users.
-fn public_file(path: &Option<PathBuf>) -> Option<String> {
-    let path = path.as_ref().filter(|path| permissions::is_public(path))?;
-    Some(format!(
-        "every user of this machine can read or write {}",
-        path.display()
-    ))
 }
 
 /// Return the HTTP addresses. If clients get only free ports, HTTP gets one by default too.
@@ -357,20 +338,29 @@ fn tls_files(
     }
 }
 
-fn data_dir(given: &Given) -> Checked<Option<PathBuf>> {
-    let Some(path) = given.path("data-dir")? else {
+/// Whether `--data-dir` names a directory.
+fn names_data_dir(given: &Given) -> bool {
+    given.has("data-dir") && given.text("data-dir").0 != "off"
+}
+
+fn data_dir(given: &Given, listen: &[Address]) -> Checked<Option<PathBuf>> {
+    let path = match given.path("data-dir")? {
+        None => restarts::default_data_dir(listen)?,
+        Some(path) if names_data_dir(given) => named_data_dir(given, path)?,
+        Some(_) => None,
+    };
+    if path.is_none() && given.has("failover-grace") {
         let called = given.called("failover-grace");
         let (text, _) = given.text("failover-grace");
-        let refusal = wrong!(
-            "{called} has no effect without --data-dir (got {text:?}); set --data-dir too, \
-             or remove it"
-        );
-        return if given.has("failover-grace") {
-            Err(refusal)
-        } else {
-            Ok(None)
-        };
-    };
+        return Err(wrong!(
+            "{called} has no effect without a data directory (got {text:?}); set --data-dir to \
+             one, or remove it"
+        ));
+    }
+    Ok(path)
+}
+
+fn named_data_dir(given: &Given, path: PathBuf) -> Checked<Option<PathBuf>> {
     let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
     let parent = absolute.parent().unwrap_or(&absolute);
     let (problem, hint) = match path.metadata() {

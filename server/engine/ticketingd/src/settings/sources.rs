@@ -12,6 +12,20 @@ use super::values::{self, Address};
 pub const SECRET_VARIABLE: &str = "TICKETING_SECRET";
 pub const ADMIN_SECRET_VARIABLE: &str = "TICKETING_ADMIN_SECRET";
 pub const CLUSTER_SECRET_VARIABLE: &str = "TICKETING_CLUSTER_SECRET";
+/// The variables of the clients, the admin commands and the package's unit.
+pub const OTHER_VARIABLES: [&str; 11] = [
+    "TICKETING_ADMIN_ADDRESS",
+    "TICKETING_CA_FILE",
+    "TICKETING_CLIENT_CERT_FILE",
+    "TICKETING_CLIENT_KEY_FILE",
+    "TICKETING_ENVIRONMENT_ON_STDIN",
+    "TICKETING_KEY",
+    "TICKETING_KEYS",
+    "TICKETING_KEY_PREFIX",
+    "TICKETING_NAME",
+    "TICKETING_TOKEN",
+    "TICKETING_URL",
+];
 
 #[derive(Default)]
 pub struct Given {
@@ -123,6 +137,13 @@ impl Given {
             .remove(CLUSTER_SECRET_VARIABLE)
             .unwrap_or_default()
             .into_encoded_bytes();
+        // For each service, Kubernetes sets NAME_SERVICE_HOST, and more that begin as these do.
+        let of_kubernetes = Vec::from_iter(
+            found
+                .keys()
+                .filter_map(|name| name.strip_suffix("_SERVICE_HOST"))
+                .flat_map(|service| [format!("{service}_SERVICE_"), format!("{service}_PORT")]),
+        );
         for (name, value) in found
             .iter()
             .filter(|(_, value)| !trimmed(&value.to_string_lossy()).is_empty())
@@ -132,9 +153,13 @@ impl Given {
                 .iter()
                 .find(|setting| variable(setting.name) == *name)
             else {
-                let meant = suggestion(name, all_variables(), 0.85);
-                self.warnings
-                    .extend(meant.map(|hint| format!("{name} is not a setting{hint}")));
+                if !OTHER_VARIABLES.contains(&name.as_str())
+                    && !of_kubernetes.iter().any(|start| name.starts_with(start))
+                {
+                    let meant = suggestion(name, all_variables(), 0.8).unwrap_or_default();
+                    self.warnings
+                        .push(format!("{name} is not a setting{meant}"));
+                }
                 continue;
             };
             if self.flags.contains_key(setting.name) {

@@ -5,15 +5,13 @@ use std::path::PathBuf;
 use ticketing_node::dispatcher::Secret;
 
 use super::error::Checked;
-use super::secrets;
 use super::sources::Given;
-use super::values::Address;
+use super::{names_data_dir, secrets, Settings};
 
 pub struct StatusSettings {
-    /// `/status` shows keys, so a server in memory mode has it only on request.
+    /// `/status` shows keys, so a server without `--data-dir` has it only on request.
     pub is_on: bool,
-    /// The console needs a request in every mode. Releases without a console refuse the settings
-    /// that ask for it.
+    /// The console needs a request in every mode.
     pub has_console: bool,
     /// The names in lower case that a request may use, apart from those that are always accepted.
     pub hosts: Vec<String>,
@@ -32,7 +30,7 @@ impl StatusSettings {
         };
         let is_asked = given.has("http-host") || given.has("http-token-file");
         Ok(StatusSettings {
-            is_on: is_asked || given.has("data-dir"),
+            is_on: is_asked || names_data_dir(given),
             has_console: is_asked && !super::http_listen(given)?.is_empty(),
             hosts: if given.has("http-host") {
                 given.host_names()?
@@ -43,33 +41,19 @@ impl StatusSettings {
             token_file,
         })
     }
+}
 
-    pub fn warnings(&self, given: &Given, http_listen: &[Address]) -> Vec<String> {
-        if http_listen.is_empty() {
-            let unused = ["http-host", "http-token-file"]
-                .into_iter()
-                .filter(|name| given.has(name));
-            return unused
-                .map(|name| {
-                    format!(
-                        "{} has no effect, because --http-listen is off",
-                        given.called(name)
-                    )
-                })
-                .collect();
-        }
-        if !self.is_on || self.token.is_some() {
-            return Vec::new();
-        }
-        let found = [
-            given.has("access-file").then_some(
-                "every user of this machine can read all teams' keys from /status; set \
-                 --http-token-file",
-            ),
-            (!http_listen.iter().all(Address::is_local)).then_some(
-                "other machines can't open /status, because there is no --http-token-file",
-            ),
-        ];
-        found.into_iter().flatten().map(String::from).collect()
-    }
+pub fn warnings(given: &Given, settings: &Settings) -> Vec<String> {
+    let why = if settings.http_listen.is_empty() {
+        ", because --http-listen is off"
+    } else if settings.hides_keys() {
+        " without --http-token-file, because clients must authenticate"
+    } else {
+        return Vec::new();
+    };
+    ["http-host", "http-token-file"]
+        .into_iter()
+        .filter(|name| given.has(name))
+        .map(|name| format!("{} has no effect{why}", given.called(name)))
+        .collect()
 }

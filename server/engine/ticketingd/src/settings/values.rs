@@ -30,7 +30,7 @@ impl Kind {
             Kind::Nodes => "3 or 5 nodes as peer_host:port/client_host:port".into(),
             Kind::HostNames => "host names".into(),
             Kind::File => "the path of a file".into(),
-            Kind::Directory => "the path of a directory".into(),
+            Kind::Directory => "off, or the path of a directory".into(),
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
             Kind::Size => "a size such as 512MiB or 1GiB".into(),
             Kind::Duration(low, high) => {

@@ -1,0 +1,46 @@
+"""Finds the environment variables that look like settings, but aren't."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from difflib import get_close_matches
+
+from ticketing_server.settings.as_written import trimmed
+from ticketing_server.settings.table import ENV_PREFIX, SETTINGS
+
+_OF_SERVERS = {setting.env for setting in SETTINGS} | {
+    ENV_PREFIX + name for name in ("SECRET", "ADMIN_SECRET", "CLUSTER_SECRET")
+}
+_OF_OTHERS = {
+    "TICKETING_ADMIN_ADDRESS",
+    "TICKETING_CA_FILE",
+    "TICKETING_CLIENT_CERT_FILE",
+    "TICKETING_CLIENT_KEY_FILE",
+    "TICKETING_ENVIRONMENT_ON_STDIN",
+    "TICKETING_KEY",
+    "TICKETING_KEYS",
+    "TICKETING_KEY_PREFIX",
+    "TICKETING_NAME",
+    "TICKETING_TOKEN",
+    "TICKETING_URL",
+}
+"""The variables of the clients, the admin commands and the package's unit."""
+
+
+def unknown_variables(env: Mapping[str, str]) -> list[str]:
+    """Return a warning for each unknown variable that has the prefix and a value."""
+    # For each service, Kubernetes sets NAME_SERVICE_HOST, and more that begin as these do.
+    of_kubernetes = tuple(
+        name.removesuffix("_SERVICE_HOST") + part
+        for name in env
+        if name.endswith("_SERVICE_HOST")
+        for part in ("_SERVICE_", "_PORT")
+    )
+    found = []
+    for name in sorted(env):
+        is_known = trimmed(name) in _OF_SERVERS | _OF_OTHERS or name.startswith(of_kubernetes)
+        if name.startswith(ENV_PREFIX) and trimmed(env[name]) and not is_known:
+            close = get_close_matches(name, _OF_SERVERS, n=1, cutoff=0.85)
+            meant = f"; did you mean {close[0]}?" if close else ""
+            found.append(f"{name} is not a setting{meant}")
+    return found
