@@ -262,6 +262,37 @@ def test_a_cluster_that_discovery_drops_is_reported_for_an_hour(case: str, tmp_p
     evaluate(series, checks, tmp_path, "alerts.yaml")
 
 
+def node_for_days(instance: str, cluster_id: str, *, back_at: int = 100) -> Series:
+    """Return a sample per hour of a server that is down from hour 3 to the hour `back_at`."""
+    up, info = f"1x2 0x{back_at - 4} 1x100", f"1x2 _x{back_at - 3} 1x100"
+    found = {name("up", instance): up, name("ticketing_build_info", instance): info}
+    if cluster_id:
+        found[name("ticketing_raft_cluster_info", instance, f'cluster_id="{cluster_id}"')] = info
+    return found
+
+
+def test_a_dead_server_is_reported_until_it_or_its_cluster_returns(tmp_path: Path) -> None:
+    series = (
+        node_for_days("single", "")
+        | node_for_days("b0", "b", back_at=60)
+        | node_for_days("b1", "b")
+        | node_for_days("c0", "c", back_at=10)
+        | node_for_days("c1", "c")
+        | {name("up", "another-program"): "0x100"}
+    )
+    alerts = 'ALERTS{alertname="TicketingUnreachable", alertstate="firing"}'
+    firing = {20: ["single", "b0", "b1"], 55: ["single", "b0", "b1"], 90: ["single"]}
+    checks = [
+        {
+            "expr": f"count by (instance) ({alerts})",
+            "eval_time": f"{hour}h",
+            "exp_samples": [{"labels": f'{{instance="{it}"}}', "value": 1} for it in instances],
+        }
+        for hour, instances in firing.items()
+    ]
+    evaluate(series, checks, tmp_path, "alerts.yaml", step="1h")
+
+
 def expect(series: Series, firing: dict[str, int], tmp_path: Path, *files: str) -> None:
     """Check which alerts fire after ten minutes, beside a healthy cluster."""
     check = {
@@ -275,12 +306,14 @@ def expect(series: Series, firing: dict[str, int], tmp_path: Path, *files: str) 
     evaluate(cluster("a") | series, [check], tmp_path, *files)
 
 
-def evaluate(series: Series, checks: list[dict], tmp_path: Path, *files: str) -> None:
+def evaluate(
+    series: Series, checks: list[dict], tmp_path: Path, *files: str, step: str = "1m"
+) -> None:
     inputs = [{"series": key, "values": text} for key, text in series.items()]
-    tests = [{"interval": "1m", "input_series": inputs, "promql_expr_test": checks}]
+    tests = [{"interval": step, "input_series": inputs, "promql_expr_test": checks}]
     path = tmp_path / "cases.json"
     rules = [str(DEPLOY / "monitoring" / file) for file in files]
-    path.write_text(json.dumps({"rule_files": rules, "tests": tests}))
+    path.write_text(json.dumps({"rule_files": rules, "evaluation_interval": step, "tests": tests}))
     command = ["promtool", "test", "rules", str(path)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -25,7 +25,7 @@ from ticketing_server.testing import (
 
 pytestmark = pytest.mark.xdist_group("monitoring")
 MONITORING = DEPLOY / "monitoring"
-METRIC = re.compile(r"\b((?:ticketing|process)_\w+)(?:\{([^}]*)\})?")
+METRIC = re.compile(r"(?<![\w:])((?:ticketing|process)_\w+)(?:\{([^}]*)\})?")
 MATCHER = re.compile(r'(\w+)(=~?)"([^"]*)"')
 Labels = dict[str, str]
 Exported = dict[str, list[Labels]]
@@ -39,7 +39,7 @@ def rules() -> Iterator[dict[str, Any]]:
 
 def alerts() -> Iterator[tuple[str, str]]:
     for rule in rules():
-        yield rule["alert"], rule["expr"]
+        yield rule.get("alert") or rule["record"], rule["expr"]
 
 
 def panels() -> Iterator[tuple[str, str]]:
@@ -117,7 +117,7 @@ def test_a_metric_or_label_that_nobody_exports_is_found(exported: Exported) -> N
 
 def test_labels_in_texts_are_those_of_the_expression(exported: Exported) -> None:
     """An alert's summary may only use labels that appear in its expression's result."""
-    for rule in rules():
+    for rule in (rule for rule in rules() if "alert" in rule):
         named = set(re.findall(r"\$labels\.(\w+)", rule["annotations"]["summary"]))
         kept = re.search(r"(?:max|sum) by \(([^)]*)\)", rule["expr"])
         if kept:

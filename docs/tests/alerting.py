@@ -38,7 +38,7 @@ def rules() -> dict[str, dict[str, Any]]:
     """Return every shipped alert by name."""
     files = [yaml.safe_load(file.read_text()) for file in MONITORING.glob("*.yaml")]
     groups = [group for file in files for group in file["groups"]]
-    return {rule["alert"]: rule for group in groups for rule in group["rules"]}
+    return {rule["alert"]: rule for group in groups for rule in group["rules"] if "alert" in rule}
 
 
 class Prometheus:
@@ -91,7 +91,8 @@ class Prometheus:
         return {each["labels"]["alertname"] for each in self._get("alerts")["alerts"]}
 
     def loaded(self) -> set[str]:
-        return {rule["name"] for group in self._get("rules")["groups"] for rule in group["rules"]}
+        groups = self._get("rules")["groups"]
+        return {it["name"] for group in groups for it in group["rules"] if it["type"] == "alerting"}
 
     def fired(self, severity: str = ".*") -> set[str]:
         """Return the alerts that have fired at any time."""
