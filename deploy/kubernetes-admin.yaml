@@ -27,11 +27,11 @@
 #   on_volume 1 recover --data-dir data --restart-grace "$GRACE" --tokens-above "$TOKEN" --yes &&
 #     k scale statefulset ticketing --replicas 3
 #
-# To restore backup.snap instead, set the data of all nodes aside, and restore only slot 0. With five nodes, add --slots 5.
+# To restore a backup instead, set the data of all nodes aside, and restore only slot 0. With five nodes, add --slots 5.
 #
 #   for slot in 0 1 2; do on_volume $slot set-aside --data-dir data --yes; done
-#   on_volume 0 restore --snapshot - --data-dir data --slot 0 --restart-grace "$GRACE" --tokens-above "$TOKEN" < backup.snap &&
-#     k scale statefulset ticketing --replicas 3
+#   on_volume 0 restore --snapshot - --data-dir data --slot 0 --restart-grace "$GRACE" --tokens-above "$TOKEN" \
+#     < ~/ticketing-private/backup.snap && k scale statefulset ticketing --replicas 3
 #
 # If the recovery or the restore fails, don't start the nodes yourself, because empty nodes would form a cluster without tickets. If you
 # have set the wrong slot aside, its files are still on its volume: see docs/operate/nodes.md.
@@ -57,7 +57,7 @@ spec:
     - name: admin
       image: ticketingd:1.1.0
       # The image has no sleep, so a server in memory mode keeps the pod running. It has no use for the volume, and nobody can reach it.
-      command: [/ticketingd, "--listen=127.0.0.1:0", --http-listen=off]
+      command: [/ticketingd, "--listen=127.0.0.1:0", --data-dir=off, --http-listen=off, --admin-listen=off]
       workingDir: /var/lib/ticketing
       securityContext:
         allowPrivilegeEscalation: false

@@ -3,23 +3,26 @@
 #
 #   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:1.1.0 server
 #   docker push YOUR-REGISTRY/ticketingd:1.1.0
+#   mkdir -p -m 700 ~/ticketing-private && cd ~/ticketing-private
 #   ticketingd certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc' --host localhost
 #   kubectl create namespace ticketing
 #   kubectl --namespace ticketing create secret generic ticketing-tls --from-file=ca.crt=certs/ca.pem \
 #       --from-file=tls.crt=certs/server.pem --from-file=tls.key=certs/server.key
-#   kubectl --namespace ticketing create secret generic ticketing-secrets \
-#       --from-literal=clients="$(ticketingd secret)" --from-literal=nodes="$(ticketingd secret)"
+#   printf 'clients=%s\nnodes=%s\n' "$(ticketingd secret)" "$(ticketingd secret)" |
+#       kubectl --namespace ticketing create secret generic ticketing-secrets --from-env-file /dev/stdin
+#   cd -
 #   kubectl apply --filename deploy/kubernetes.yaml
 #
 # For ticketing-server, build deploy/Dockerfile instead. docs/platforms.md says what has been tested.
+# To run without TLS, render the chart yourself, with helm template and --set tls.allowPlaintext=true.
 # On OpenShift, delete the three lines that end in 10001.
 #
 # cert-manager can also create the secret ticketing-tls; ask it for an ECDSA key, as in docs/operate/tls.md.
-# Clients need certs/ca.pem, the secret "clients", and a URL that lists every node:
+# Clients need ~/ticketing-private/certs/ca.pem, the secret "clients", and a URL that lists every node:
 # ticketings://ticketing-0.ticketing-nodes.ticketing.svc:5225,ticketing-1.ticketing-nodes.ticketing.svc:5225,ticketing-2.ticketing-nodes.ticketing.svc:5225
 #
-# If all volumes are ever lost, the pods form a new cluster. To keep it from granting keys that are still held, add TICKETING_RESTART_GRACE
-# under "env" below, with the longest lease of your clients, such as 30s.
+# If all volumes are ever lost, the pods form a new cluster. To keep it from granting keys that are still held, TICKETING_RESTART_GRACE
+# under "env" below must be at least the longest lease of your clients.
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

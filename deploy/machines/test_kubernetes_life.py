@@ -21,8 +21,6 @@ from tools.machines.machine import eventually, resumed
 from tools.machines.network import ADDRESSES, ClientHost
 from tools.release.version import current
 
-ADMIN = "settings.TICKETING_ADMIN_LISTEN=127.0.0.1:5229"
-
 
 @pytest.fixture
 def release(client_host: ClientHost, request: pytest.FixtureRequest) -> Iterator[Release]:
@@ -39,7 +37,9 @@ def release(client_host: ClientHost, request: pytest.FixtureRequest) -> Iterator
 
 def upgrade(release: Release, tag: str) -> None:
     command = steps("upgrades")[0]
-    release.plane.run(with_values(command, f"image.tag={tag}"))
+    release.plane.run(
+        with_values(command, f"image.tag={tag}", "secrets.existing=ticketing-secrets")
+    )
     release.settle()
     for pod in release.pods():
         (container,) = pod["spec"]["containers"]
@@ -50,6 +50,7 @@ def upgrade(release: Release, tag: str) -> None:
 def change_secrets(release: Release) -> None:
     prepare, rounds, look = steps("change-a-secret")
     save, define = prepare.split("store()")
+    enter = save.splitlines()[0]
     plane, keys = release.plane, ("clients", "nodes")
 
     def reloads() -> list[int]:
@@ -57,13 +58,15 @@ def change_secrets(release: Release) -> None:
         assert "reload_failed" not in log
         return [len(re.findall(rf"pod/ticketing-{slot}/.* reloaded ", log)) for slot in SLOTS]
 
-    assert plane.attempt(f"KEY=clients\nstore(){define}{rounds.splitlines()[0]}").returncode
+    assert plane.attempt(
+        f"KEY=clients\n{enter}\nstore(){define}{rounds.splitlines()[0]}"
+    ).returncode
     for key in keys:
         plane.run(f"KEY={key}\n{save}")
-    before = plane.run("cat old-clients")
+    before = plane.run(f"{enter}\ncat old-clients")
     for done, line in enumerate(rounds.splitlines(), 1):
         for key in keys:
-            plane.run(f"KEY={key}\nstore(){define}{line}")
+            plane.run(f"KEY={key}\n{enter}\nstore(){define}{line}")
         eventually(lambda goal=done: min(reloads()) >= goal * len(keys), "all pods have reloaded")
         # The client's file follows the Kubernetes secret, as a mounted one would.
         plane.run(release.fetch_secret)
@@ -93,13 +96,13 @@ def lose_volume(release: Release) -> None:
 
 
 def test_the_last_release_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
-    release.install(f"image.tag={LAST}", chart="old-chart")
+    release.install_last_release()
     with lock_user(release, "held") as user:
         upgrade(release, LAST)
         user.expect_no_loss("the new chart with the old image")
         change_secrets(release)
         user.expect_no_loss("changed secrets")
-        # The chart has made the secrets, and must not bring the old ones back.
+        # The last release's chart has made the secrets, and the old ones must not come back.
         upgrade(release, current())
         user.expect_no_loss("the new image")
 
@@ -155,7 +158,7 @@ def recover_and_restore(release: Release) -> None:
 # An emulated pod starts so slowly that DNS would forget its old address before the next drain.
 @pytest.mark.parametrize("release", [90], indirect=True)
 def test_a_new_release_is_drained_recovered_and_restored(release: Release) -> None:
-    release.install("minReadySeconds=100", ADMIN)
+    release.install("minReadySeconds=100")
     with lock_user(release, "held") as user:
         for slots in (SLOTS, SLOTS[::-1]):
             release.give_lead(slots[-1])

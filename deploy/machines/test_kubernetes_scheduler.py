@@ -14,6 +14,7 @@ from tools.machines.machine import eventually
 from tools.machines.network import private_network
 
 ZONE = "topology.kubernetes.io/zone"
+REQUIRED = "image.repository=ticketingd,secrets.existing=ours,tls.allowPlaintext=true"
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +48,7 @@ def placed(plane: ControlPlane, name: str, zones: str, *values: str) -> list[str
             },
             *(volume_of(machine) | {"metadata": {"name": f"{machine}-{it}"}} for it in range(3)),
         )
-    options = " ".join(f"--set '{it}'" for it in (f"nodeSelector.pool={name}", *values))
+    options = " ".join(f"--set '{it}'" for it in (REQUIRED, f"nodeSelector.pool={name}", *values))
     chart = shlex.quote(str(ROOT / "deploy/helm"))
     plane.run(f"helm install ticketing {chart} -n {name} --create-namespace {options}")
 

@@ -114,34 +114,21 @@ def test_the_urls_in_the_steps_list_every_node_and_fit_the_certificate(steps: Pa
 
 
 def made_secrets(tmp_path: Path, addresses: list[str]) -> dict[str, Path]:
-    """Create the secrets by following the instructions at the top of the manifest.
-
-    Each secret is stored in its own directory.
-    """
-    text = MANIFEST.read_text()
-    commands = re.sub(r" \\\n# +", " ", text.partition("apiVersion")[0])
-    hosts = re.findall(r"--host '?([^' ]+)", commands)
-    for name in re.findall(r"([\w.-]+\.svc):\d+", text):
-        assert any(fnmatch(name, host) for host in hosts), f"no certificate for {name}"
+    """Return a directory for each secret that the manifest's pods mount."""
     # The manifest's host names don't resolve on this machine, so the test uses loopback addresses
     # instead. Issue the certificate for those addresses.
-    certificates.run([str(tmp_path / "certs"), "--host", ",".join(addresses)])
-    found = {}
-    for name, arguments in re.findall(r"create secret generic (\S+) (.*)", commands):
-        folder = tmp_path / name
-        folder.mkdir()
-        for source, key, value in re.findall(
-            r'--from-(file|literal)=(\S+?)=("[^"]*"|\S+)', arguments
-        ):
-            if source == "file":
-                content = (tmp_path / value).read_text()
-            else:
-                assert value == '"$(ticketingd secret)"'
-                content = SECRETS[key]
-            (folder / key).write_text(content)
-            (folder / key).chmod(0o440)
-        found[name] = folder
-    return found
+    certificates.run([str(certs := tmp_path / "certs"), "--host", ",".join(addresses)])
+    files = re.findall(r"--from-file=(\S+)=certs/(\S+)", MANIFEST.read_text())
+    contents = {
+        "ticketing-tls": {key: (certs / name).read_text() for key, name in files},
+        "ticketing-secrets": SECRETS,
+    }
+    for name, values in contents.items():
+        (tmp_path / name).mkdir()
+        for key, value in values.items():
+            (tmp_path / name / key).write_text(value)
+            (tmp_path / name / key).chmod(0o440)
+    return {name: tmp_path / name for name in contents}
 
 
 def test_the_tickets_of_the_chart_survive_a_swap_of_the_image(tmp_path: Path) -> None:

@@ -50,9 +50,8 @@ class ControlPlane(Shell):
 
     def command(self, script: str) -> list[str]:
         path = os.pathsep.join(map(str, (self.client_host.home / "bin", KUBERNETES / "bin")))
-        return self.client_host.command(
-            f"export PATH={shlex.quote(path)}:$PATH KUBECONFIG={self.kubeconfig}\n{script}"
-        )
+        variables = f"HOME=$PWD PATH={shlex.quote(path)}:$PATH KUBECONFIG={self.kubeconfig}"
+        return self.client_host.command(f"export {variables}\n{script}")
 
     def create(self, *objects: dict[str, Any]) -> None:
         """Create Kubernetes objects."""
