@@ -7,6 +7,7 @@ import json
 import pytest
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
+from ticketing_server.settings.values import short_duration
 from ticketing_spec import load_spec
 from ticketing_spec.codec import fingerprint
 
@@ -211,7 +212,7 @@ def test_durations_have_two_units_at_most() -> None:
         86_399_999: "23h59m",
         86_400_000: "1d00h",
     }
-    assert {ms: tables.duration(ms) for ms in shown} == shown
+    assert {ms: short_duration(ms) for ms in shown} == shown
 
 
 @pytest.mark.parametrize(

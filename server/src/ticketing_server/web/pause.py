@@ -5,11 +5,12 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
+from ticketing_server.settings.values import short_duration
+
 _WHY = {
     "restart_grace": "leases from before the restart may still be running (--restart-grace)",
     "restore": "leases from before the restore or recovery may still be running",
 }
-_UNITS = (("d", 86_400), ("h", 3_600), ("min", 60), ("s", 1))
 
 
 class Pause(NamedTuple):
@@ -27,10 +28,5 @@ class Pause(NamedTuple):
     @property
     def text(self) -> str:
         """A sentence that says why grants are paused, and for how long."""
-        left = math.ceil(self.left_s)
-        parts = list[str]()
-        for name, size in _UNITS:
-            whole, left = divmod(left, size)
-            if whole or parts:
-                parts.append(f"{whole} {name}" if whole else "")
-        return f"Grants are paused for another {' '.join(parts[:2]).strip()}, because {self.why}."
+        left = short_duration(math.ceil(self.left_s * 1_000))
+        return f"Grants are paused for another {left}, because {self.why}."

@@ -77,7 +77,7 @@ def test_both_servers_show_the_same(program: list[str], mode: str, tmp_path: Pat
     assert 3_000 < pages[1]["tickets_listed"][0]["left_s"] <= 3_600
 
 
-@pytest.mark.parametrize(("grace", "left"), [("90m59s", "1 h 30 min"), ("24h59m", "1 d")])
+@pytest.mark.parametrize(("grace", "left"), [("90m59s", "1h30m"), ("24h59m", "1d00h")])
 def test_a_pause_is_explained(program: list[str], grace: str, left: str) -> None:
     with serving(program, restart_grace=grace) as server:
         paused = status(server)["grants_paused"]

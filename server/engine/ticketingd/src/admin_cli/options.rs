@@ -3,10 +3,11 @@
 use std::ffi::OsStr;
 use std::path::{Component, Path, PathBuf};
 
+use ticketing_node::logger::unescape;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
 use super::error::{Error, Exit};
-use super::text::{quoted, shell_word, unescape};
+use super::text::{quoted, shell_word};
 use crate::settings::as_written::{check_expanded, is_quoted, trimmed};
 use crate::settings::table::Kind;
 

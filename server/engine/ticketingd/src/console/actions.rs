@@ -2,9 +2,9 @@
 //! log lines.
 
 use prost::Message;
-use ticketing_node::logger::readable;
+use ticketing_node::logger::{readable, unescape};
 
-use super::parameters::{unescaped, Parameters};
+use super::parameters::Parameters;
 use crate::admin::bookmarks::Bookmarks;
 use crate::admin::calls::{no_such_ticket, Call, Host, Progress, REASON_CHARS_MAX};
 use crate::admin::messages_gen::{DrainRequest, ForceReleaseRequest, Method, TransferLeadRequest};
@@ -45,7 +45,7 @@ impl Action {
                         "Give the ticket's token, because a key can have several holders.".into(),
                     ));
                 };
-                let key = unescaped(&given.text("key"));
+                let key = unescape(given.text("key").as_bytes());
                 let token = token
                     .try_into()
                     .map_err(|_| no_such_ticket(core.view().table(), &key, token))?;

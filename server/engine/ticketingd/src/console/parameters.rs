@@ -23,30 +23,8 @@ impl Parameters<'_> {
     }
 }
 
-/// Return the bytes of a key. `\xNN` stands for one byte, and everything else for itself.
-pub fn unescaped(text: &str) -> Vec<u8> {
-    decoded(text, "\\x")
-}
-
 pub fn from_hex(digits: &str) -> Option<Vec<u8>> {
-    Some(decoded(digits, "")).filter(|bytes| 2 * bytes.len() == digits.len())
-}
-
-/// Replace each `mark` that has two hexadecimal digits after it with their byte.
-fn decoded(text: &str, mark: &str) -> Vec<u8> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some(plain) = rest.split_first() {
-        let marked = rest
-            .strip_prefix(mark.as_bytes())
-            .and_then(<[u8]>::split_first_chunk);
-        let escaped = marked.and_then(|(&[high, low], after)| {
-            Some(((digit(high)? * 16 + digit(low)?) as u8, after))
-        });
-        let (byte, after) = escaped.unwrap_or((*plain.0, plain.1));
-        bytes.push(byte);
-        rest = after;
-    }
-    bytes
+    let byte = |pair: &[u8]| Some((digit(pair[0])? << 4 | digit(*pair.get(1)?)?) as u8);
+    digits.as_bytes().chunks(2).map(byte).collect()
 }

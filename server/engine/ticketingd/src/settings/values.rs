@@ -203,6 +203,18 @@ pub fn show_size(bytes: u64) -> String {
     }
 }
 
+/// Format a duration with at most two units: `250ms`, `12.3s`, `5m03s`, `2h10m` or `3d04h`.
+pub fn short_duration(ms: u64) -> String {
+    match ms / 1000 {
+        0 => format!("{ms}ms"),
+        seconds @ ..60 => format!("{seconds}.{}s", ms / 100 % 10),
+        seconds @ ..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
+        seconds @ ..86_400 => format!("{}h{:02}m", seconds / 3600, seconds / 60 % 60),
+        seconds => format!("{}d{:02}h", seconds / 86_400, seconds / 3600 % 24),
+    }
+}
+
+/// Format a duration exactly, as a setting takes it.
 pub fn show_duration(ms: u64) -> String {
     match UNITS
         .iter()

@@ -13,6 +13,7 @@ from ticketing_server.cluster.serving import fingerprint
 from ticketing_server.driver.logger import defused, escape, readable
 from ticketing_server.protocol.constants_gen import HOLDER_LIMIT_SHARED
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
+from ticketing_server.settings.values import short_duration
 
 MODES = {pb.MODE_MEMORY: "memory", pb.MODE_DURABLE: "durable", pb.MODE_CLUSTER: "cluster"}
 ROLES = {
@@ -65,20 +66,6 @@ def name(label: str) -> str:
         return escape(match[0]) if is_hidden or match[0] == " " else match[0]
 
     return _MAYBE_DECEPTIVE.sub(shown, readable(label)) or "-"
-
-
-def duration(milliseconds: int) -> str:
-    """Format a duration with at most two units: `250ms`, `12.3s`, `5m03s`, `2h10m` or `3d04h`."""
-    if milliseconds < 1_000:
-        return f"{milliseconds}ms"
-    seconds = milliseconds // 1_000
-    if seconds < 60:
-        return f"{milliseconds // 100 / 10:.1f}s"
-    if seconds < 3_600:
-        return f"{seconds // 60}m{seconds % 60:02}s"
-    if seconds < 86_400:
-        return f"{seconds // 3_600}h{seconds // 60 % 60:02}m"
-    return f"{seconds // 86_400}d{seconds // 3_600 % 24:02}h"
 
 
 def keys(values: Iterable[bytes]) -> str:
@@ -146,8 +133,8 @@ def tickets_table(tickets: Sequence[pb.Ticket], with_limits: bool = False) -> st
     rows = (
         (
             str(ticket.token),
-            duration(ticket.held_ms),
-            duration(ticket.left_ms),
+            short_duration(ticket.held_ms),
+            short_duration(ticket.left_ms),
             name(ticket.name or ticket.last_name),
             readable(ticket.peer) or "-",
             str(ticket.owner),
@@ -182,8 +169,8 @@ def waiters_table(waiters: Sequence[pb.Waiter], with_limits: bool = False) -> st
         (
             str(waiter.joined),
             STATES.get(waiter.state, "?"),
-            duration(waiter.waited_ms),
-            duration(waiter.left_ms) if waiter.HasField("left_ms") else "no end",
+            short_duration(waiter.waited_ms),
+            short_duration(waiter.left_ms) if waiter.HasField("left_ms") else "no end",
             name(waiter.name or waiter.last_name),
             readable(waiter.peer) or "-",
             str(waiter.owner),
@@ -218,12 +205,12 @@ def status_table(status: pb.StatusResponse) -> str:
     waiters = f"{status.waiters_attached} attached, {status.waiters_held_back} held back,"
     rows = [
         ("version", f"{escape(status.version)} ({escape(status.engine)})"),
-        ("up", duration(status.uptime_ms)),
+        ("up", short_duration(status.uptime_ms)),
         ("draining", "yes" if status.draining else "no"),
         ("tickets", _tickets_text(status)),
         ("waiters", f"{waiters} {status.waiters_detached} detached"),
         ("longest queue", str(status.longest_queue)),
-        ("oldest waiter", duration(status.oldest_waiter_age_ms)),
+        ("oldest waiter", short_duration(status.oldest_waiter_age_ms)),
         ("connections", str(status.connections)),
         ("grants", str(status.grants)),
         ("loop lag", f"{status.loop_lag_us / 1_000:.1f}ms"),
@@ -232,7 +219,7 @@ def status_table(status: pb.StatusResponse) -> str:
         rows.insert(0, ("not ready", defused(status.not_ready)))
     if status.HasField("grants_paused"):
         pause = status.grants_paused
-        text = f"for another {duration(pause.left_ms)}, because {defused(pause.why)}"
+        text = f"for another {short_duration(pause.left_ms)}, because {defused(pause.why)}"
         rows.insert(0, ("grants paused", text))
     if status.node_id:
         rows += [
@@ -287,7 +274,9 @@ def members_table(members: Iterable[pb.Member]) -> str:
             "leader" if member.is_leader else "-",
             f"{member.node_id:016x}" if member.node_id else "-",
             str(member.lag_entries) if member.HasField("lag_entries") else "-",
-            f"{duration(member.heard_ms_ago)} ago" if member.HasField("heard_ms_ago") else "-",
+            f"{short_duration(member.heard_ms_ago)} ago"
+            if member.HasField("heard_ms_ago")
+            else "-",
             readable(member.address) or "-",
         )
         for member in members
