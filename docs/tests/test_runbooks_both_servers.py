@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from hosts import Host, Site, eventually
+from hosts import ADMIN_SOCKET, Host, Site, eventually
 from recovery_steps import RESTORE, choose
 from runbooks import Reader, follows, starts_with_reference
 
@@ -163,7 +163,7 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
 )
 def test_the_checks_find_what_ticketingd_lacks(site: Site, reader: Reader) -> None:
     a, b, _ = hosts = [site.add(slot) for slot in range(3)]
-    a.set(listen_v3="0.0.0.0:5226")
+    a.set(listen_v3="0.0.0.0:5226", allow_plaintext="on")
     site.start(hosts)
     a.expose_ticketingd()
     setting, connections = reader.blocks(VERSION_3)
@@ -236,6 +236,8 @@ def test_the_admin_port_of_each_server_admits_its_clients(server: Host, reader: 
         return int(server.run(command))
 
     (server.home / "call.py").write_text(GRPC_CALL)
+    server.set(admin_listen=f"127.0.0.1:5229,{ADMIN_SOCKET}")
+    server.run("systemctl restart ticketing")
     administer()
     server.run("python call.py")
 

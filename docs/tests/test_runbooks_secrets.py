@@ -153,7 +153,7 @@ def test_the_example_files_restrict_a_team(site: Site, reader: Reader) -> None:
     eventually(
         lambda: re.search("request_forbidden.*billing-eu.*secret=blue", server.log), "logged"
     )
-    assert "can read all teams' keys from /status" in server.log
+    assert "billing/1" not in server.run("curl --silent http://127.0.0.1:5228/status")
     assert "billing/1" in server.page("/status")
     (client_host.home / "secret").write_text(secrets.splitlines()[-1])
     site.take("anything")

@@ -166,6 +166,7 @@ def test_different_cluster_secrets_are_named_and_mended(site: Site, reader: Read
 @follows("ports.md", "ports.md#signals-and-the-ready-file", "ports.md#exit-codes")
 def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Reader) -> None:
     node = site.add(0)
+    node.set(admin_listen="127.0.0.1:5229")
     if site.program == REFERENCE:
         node.set(listen_v3="127.0.0.1:5226")
     node.run("systemctl start ticketing")

@@ -6,10 +6,11 @@ import json
 import re
 
 import pytest
-from hosts import Host, Site, eventually
+from hosts import ADMIN_SOCKET, Host, Site, eventually
 from recovery_steps import RESTORE, choose
 from runbooks import Reader, follows
 
+from tools.builds import released
 from tools.builds.released import LAST
 from tools.release.fixtures import FIXTURES, WITHOUT_SHARING
 
@@ -19,11 +20,48 @@ OLDEST = FIXTURES / WITHOUT_SHARING
 """The only fixtures with table version 1."""
 
 
+def configure_package(host: Host) -> str:
+    """Run the script that ends an installation, and return what it says."""
+    return host.run(
+        "sed 's|/usr/bin/ticketingd|ticketingd|' deploy/package/postinst | sh -s configure"
+    )
+
+
 def change_release(reader: Reader, host: Host, commit: str = "") -> None:
     stop, start = reader.blocks("upgrade.md")
     reader.run(stop, host)
     host.install(commit)
     reader.run(start, host)
+
+
+def test_the_installation_says_what_the_settings_of_the_last_release_lack(site: Site) -> None:
+    host = site.add(0)
+    assert configure_package(host) == ""
+    shipped = released.export(LAST) / "deploy/package/environment"
+    host.run(f"sed '/^# Cluster/,$d' '{shipped}' > /etc/ticketing/environment")
+    host.set(restart_grace="0")
+    site.start([host])
+    site.take("held")
+
+    def run_timer(code: int) -> str:
+        script = "ticketingd environment run /etc/ticketing/environment deploy/package/backup"
+        return host.run(f"BACKUP_DIR=$PWD/backups {script}", code)
+
+    for said in (configure_package(host), run_timer(code=2), host.admin("status", code=3)):
+        assert ADMIN_SOCKET in said
+        assert "TICKETING_ADMIN_LISTEN" in said
+    host.set(admin_listen=f"127.0.0.1:5229, {ADMIN_SOCKET}")
+    assert configure_package(host) == ""
+    assert "has not been restarted" in run_timer(code=3)
+    host.run("systemctl restart ticketing")
+    host.wait_until_ready()
+    assert run_timer(code=0) == ""
+    assert site.is_refused("held")
+
+    host.run("sed -i '/^TICKETING_TLS_/d; s/^TICKETING_DATA_DIR/#&/' /etc/ticketing/environment")
+    said = configure_package(host)
+    assert "TICKETING_DATA_DIR=off" in said
+    assert "TICKETING_ALLOW_PLAINTEXT" in said.partition("keep the server from starting")[2]
 
 
 @follows("upgrade.md", "upgrade.md#going-back")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import ticketing_server.web
-from hosts import TICKETINGD, Site, eventually
+from hosts import ADMIN_SOCKET, TICKETINGD, Site, eventually
 from runbooks import Reader, follows, on_both_servers
 
 from tools.builds.environments import ROOT
@@ -46,7 +46,7 @@ def test_each_admin_command_does_what_the_table_says(site: Site, reader: Reader)
     leader.admin(f"transfer --to {slot}")
     eventually(lambda: site.leader() is hosts[slot], "the other node leads")
     status = "TICKETING_ADMIN_SECRET_FILE=/etc/ticketing/admin-secret ticketingd admin status"
-    reader.run(f"TICKETING_ADMIN_ADDRESS=127.0.0.1:5229 {status}", leader)
+    reader.run(f"TICKETING_ADMIN_ADDRESS={ADMIN_SOCKET} {status}", leader)
     leader.admin("drain")
     assert leader.exit_code() == 0
     leader.admin("status", code=3)
@@ -95,7 +95,7 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     site.take("'a \"b\\'", "--shared")
     for path in ("/healthz", "/readyz", "/readyz?wait_for_peers_s=40", "/status"):
         server.page(path)
-    assert ("<html" in server.get("/")) == (site.program != TICKETINGD)
+    assert "<html" in server.get("/")
     assert "\nprocess_open_fds " in server.page("/metrics")
 
     def code(curl: str, path: str) -> str:
@@ -103,10 +103,10 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
 
     base = f"http://{server.address}:5228"
     assert [code("curl", f"{base}{path}") for path in ("/metrics", "/readyz")] == ["200", "200"]
-    assert code("curl", f"{base}/status") in ("401", "403")
+    with_token = 'curl -H "Authorization: Bearer $(cat secrets/console-token)"'
+    assert code(with_token, f"{base}/status") == "403"
     assert code("curl -H 'Host: stranger.example'", f"{base}/status") == "421"
-    reader.run("curl --fail --silent http://localhost:5228/status", server)
-    reader.run("! curl --fail -H 'X-Forwarded-For: 192.0.2.9' http://localhost:5228/status", server)
+    assert "401" in server.run("curl --fail http://localhost:5228/status", code=22)
 
     status = server.status()
     ticket = status["tickets_listed"][0]
@@ -116,7 +116,21 @@ def test_the_http_pages_have_their_fields(site: Site, reader: Reader) -> None:
     server.admin(rf"force-release 'a \x22b\x5c' {token}")
     eventually(lambda: r'"a \x22b\x5c"' in server.log, "the log escapes the key")
 
-    server.set(data_dir="", restart_grace="0")
+    server.set(allow_plaintext="on")
+    server.run("systemctl restart ticketing")
+    assert [code(curl, f"{base}/status") for curl in (with_token, "curl")] == ["200", "401"]
+
+    # Without a token, /status is open to this machine only if clients need no secret.
+    server.set(http_token_file="")
+    server.run("systemctl restart ticketing")
+    assert "403" in server.run("curl --fail http://localhost:5228/status", code=22)
+    server.set(listen="127.0.0.1:5225", secret_file="")
+    server.run("systemctl restart ticketing")
+    server.run("curl --fail --silent http://localhost:5228/status")
+    server.run("curl --fail -H 'X-Forwarded-For: 192.0.2.9' http://localhost:5228/status", code=22)
+    assert ("<html" in server.get("/")) == (site.program != TICKETINGD)
+
+    server.set(data_dir="off")
     server.run("systemctl restart ticketing")
     assert ('"tickets"' in server.get("/status")) == (site.program != TICKETINGD)
     for setting in ({"http_host": "a"}, {"http_token_file": "/etc/ticketing/console-token"}):
