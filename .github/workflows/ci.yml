@@ -22,13 +22,12 @@ jobs:
   oldest-rust:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    env: { RUSTUP_TOOLCHAIN: "1.85" }
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
-      - run: cargo build --locked --manifest-path server/engine/Cargo.toml --workspace
-      - run: cargo build --locked --manifest-path clients/rust/Cargo.toml --all-features --lib --examples
+      - run: rustup toolchain install 1.85 1.88 --profile minimal --no-self-update
+      - run: cargo +1.88 build --locked --manifest-path server/engine/Cargo.toml --workspace
+      - run: cargo +1.85 build --locked --manifest-path clients/rust/Cargo.toml --all-features --lib --examples
 
   # The Python client's exit hook relies on undocumented behaviour of CPython.
   exit-hook:

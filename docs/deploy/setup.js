@@ -60,7 +60,7 @@ function installSteps(plan) {
   const python = plan.isMemory ? [] : pythonCommands(plan);
   const needsRoot = plan.platform === "systemd" && !plan.isPackaged;
   const needs = [
-    ...(hasRust ? ["Rust 1.85 or newer", "a C compiler"] : []),
+    ...(hasRust ? ["Rust 1.88 or newer", "a C compiler"] : []),
     ...(plan.isMemory ? [] : ["Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)"]),
   ];
   const machines = plan.isLocal || plan.isContainer ? "" : plan.isCluster ? " on each machine" : " on the server's machine";

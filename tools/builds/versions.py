@@ -13,8 +13,9 @@ from collections.abc import Sequence
 from functools import cache
 
 MINIMUMS = {
-    "cargo": "1.85",
-    "rustc": "1.85",
+    # The Rust client runs on earlier versions, but its tests need the server.
+    "cargo": "1.88",
+    "rustc": "1.88",
     # The library runs on earlier versions of 20, but its tests need `--test-concurrency`.
     "node": "20.10",
     "go": "1.24",

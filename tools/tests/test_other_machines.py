@@ -16,7 +16,7 @@ from ticketing_conformance.polling import WAIT_S
 
 from tools.builds import environments
 from tools.builds.environments import CONSTRAINTS, ENGINE, ROOT, Environment
-from tools.builds.versions import MINIMUMS
+from tools.builds.versions import MINIMUMS, numbers
 from tools.checks.levels import parts_of
 from tools.checks.runner import SKIPPED_EXIT, Part, Runner
 from tools.lint import c_client
@@ -38,9 +38,9 @@ def run(*words, cwd=ROOT, **variables):
 @pytest.mark.parametrize(
     ("program", "answer", "reason"),
     [
-        ("cargo", "echo cargo 1.75.0", "cargo 1.85 or newer is needed (found 1.75.0)"),
+        ("cargo", "echo cargo 1.75.0", "cargo 1.88 or newer is needed (found 1.75.0)"),
         ("cargo", "echo cargo 1.100.0", ""),
-        ("cargo", "exit 1", "cargo 1.85 or newer is needed (`cargo --version` fails)"),
+        ("cargo", "exit 1", "cargo 1.88 or newer is needed (`cargo --version` fails)"),
         ("node", "echo v18.20.4", "node 20.10 or newer is needed (found 18.20.4)"),
         ("go", "echo go version go1.24 linux/amd64", ""),
         ("javac", "echo javac 1.8.0_392 >&2", "javac 17 or newer is needed (found 1.8.0)"),
@@ -91,10 +91,11 @@ def test_a_skipped_command_gives_its_reason_beside_the_part(tmp_path, capsys):
 
 
 def test_the_minimums_are_those_that_the_packages_state():
-    programs = {"rust": "cargo", "javascript": "node", "java": "javac", "csharp": "dotnet"}
+    programs = {"javascript": "node", "java": "javac", "csharp": "dotnet"}
     for name in (*programs, "go", "ruby"):
         stated = load_languages()[name].runs_on.split()[-1]
         assert f"{MINIMUMS[programs.get(name, name)]}.".startswith(f"{stated}.")
+    assert numbers(load_languages()["rust"].runs_on) <= numbers(MINIMUMS["cargo"])
     workspace = tomllib.loads((ENGINE / "Cargo.toml").read_text())["workspace"]
     assert workspace["package"]["rust-version"] == MINIMUMS["cargo"]
 
