@@ -11,6 +11,7 @@ from ticketing_server.testing import Certificates, make_certificates
 
 from tests.programs.admin_tool import Tool
 from tests.programs.servers import run
+from tests.programs.tls.certificate_maker import certificates_of
 
 pytestmark = pytest.mark.slow_in_python
 
@@ -65,3 +66,22 @@ def test_one_long_line_is_refused_in_time(
     """A reader that goes through the rest of the line for each piece takes minutes."""
     made.ca.write_text(piece * ((4 << 20) // len(piece)))
     assert "contains no certificate" in run(program, *check(made)).stderr
+
+
+def test_many_authorities_of_one_name_are_read_in_time(
+    program: list[str], made: Certificates
+) -> None:
+    """Checking the signature of each root on each intermediate takes minutes."""
+    made.ca.write_text("{ca}{mid}".format_map(certificates_of({})) * 2_000)
+    done = run(program, *check(made))
+    assert done.returncode == 0, done.stderr
+
+
+def test_a_key_is_looked_for_in_a_long_chain_in_time(
+    program: list[str], made: Certificates
+) -> None:
+    """Reading the key's file again for each certificate takes minutes."""
+    both = made.ca.read_text() * 8_000 + made.server_cert.read_text() + made.server_key.read_text()
+    made.server_cert.write_text(both)
+    made.server_key.write_text(both)
+    assert "the key belongs to number 8001" in run(program, *check(made)).stderr

@@ -28,13 +28,6 @@ const SECRET_FILE_VARIABLE: &str = "TICKETING_ADMIN_SECRET_FILE";
 pub const DEFAULT_ADDRESS: &str = "unix:/run/ticketing/admin.sock";
 /// A longer timeout could overflow the clock.
 const TIMEOUT_MS_MAX: u64 = 1 << 40;
-/// Where Debian, Red Hat, SUSE, and Alpine and macOS keep the authorities that they trust.
-const SYSTEM_AUTHORITIES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 pub struct Target {
     pub address: Address,
@@ -271,11 +264,10 @@ fn system_authorities() -> Result<Vec<Certificate>, Error> {
         .flatten();
     let parsed = files.filter_map(|entry| pem::certificates(&pem::read(entry.path()).ok()?).ok());
     let mut trusted = Vec::from_iter(parsed.flatten());
-    let usual = || {
-        SYSTEM_AUTHORITIES
-            .into_iter()
-            .map(PathBuf::from)
-            .find(|path| path.is_file())
+    // openssl-probe doesn't know the file of macOS.
+    let usual = || match cfg!(target_os = "macos") {
+        true => Some(PathBuf::from("/etc/ssl/cert.pem")),
+        false => openssl_probe::probe().cert_file,
     };
     if let Some(path) = std::env::var_os("SSL_CERT_FILE")
         .filter(|path| !path.is_empty())

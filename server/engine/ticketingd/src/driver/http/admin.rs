@@ -377,7 +377,7 @@ impl Admin {
                 .socket
                 .peer_certificate()
                 .and_then(Certificate::parse)
-                .map(|certificate| certificate.common_names());
+                .map(|certificate| certificate.common_names);
             caller.peer.certified_name = names
                 .filter(|names| !names.is_empty())
                 .map(|names| names.join(","));
