@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID, PublicKeyAlgorithmOID
 
 from ticketing_server.settings import pem
 from ticketing_server.settings.permissions import unreadable
@@ -75,7 +75,22 @@ def load_authority(cert_path: Path, key_path: Path) -> Credential:
         raise ValueError(f"{key_path} must be an ECDSA, EdDSA or RSA key")
     if key.public_key() != public:
         raise ValueError(f"{key_path} does not belong to {cert_path}")
+    if certificate.public_key_algorithm_oid == PublicKeyAlgorithmOID.RSASSA_PSS:
+        raise ValueError(f"{key_path} is an RSA key that is restricted to PSS; use another key")
+    _check_fields(certificate, cert_path)
     return Credential(certificate, key)
+
+
+def _check_fields(certificate: x509.Certificate, path: Path) -> None:
+    """Raise ValueError for a bad field that `cryptography` would parse only when it is used."""
+    try:
+        _ = certificate.subject
+    except ValueError:
+        raise ValueError(f"{path} has a name in an unsupported encoding, such as Latin-1") from None
+    try:
+        _ = certificate.extensions
+    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
+        raise ValueError(f"{path} has a malformed or unsupported extension: {error}") from None
 
 
 def _read(path: Path) -> bytes:
