@@ -23,9 +23,10 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
     if !listen.iter().any(is_lasting) || cfg!(not(unix)) {
         return Ok(None);
     }
-    let (places, used) = match state_directory() {
+    let states = state_directories();
+    let (places, used) = match states.first() {
         // The images keep their data in the first, and the systemd units in the second.
-        Some(state) => (vec![state.join("data"), state.clone()], with_data(&state)),
+        Some(state) => (vec![state.join("data"), state.clone()], with_data(&states)),
         None => {
             let lasting = listen.iter().filter(|address| is_lasting(address));
             let places = lasting.map(place).collect::<Checked<Vec<_>>>()?;
@@ -72,7 +73,7 @@ pub fn unused_data() -> Option<String> {
     Some(format!(
         "{} has a server's data, but this server runs in memory, and may grant keys that are \
          still held; set TICKETING_DATA_DIR to use the data",
-        with_data(&state_directory()?).first()?.display()
+        with_data(&state_directories()).first()?.display()
     ))
 }
 
@@ -80,20 +81,21 @@ fn is_lasting(address: &Address) -> bool {
     !matches!(address, Address::Tcp(_, 0))
 }
 
-fn state_directory() -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("STATE_DIRECTORY")?)
-        .next()
+fn state_directories() -> Vec<PathBuf> {
+    std::env::split_paths(&std::env::var_os("STATE_DIRECTORY").unwrap_or_default())
         .filter(|path| !path.as_os_str().is_empty())
+        .collect()
 }
 
 fn has_data(folder: &Path) -> bool {
     folder.join(IDENTITY_FILE).exists()
 }
 
-/// Return the data directories among a state directory and its folders.
-fn with_data(state: &Path) -> Vec<PathBuf> {
-    let inner = state.read_dir().into_iter().flatten().flatten();
-    let mut folders = Vec::from_iter(inner.map(|entry| entry.path()).chain([state.into()]));
+/// Return the data directories among the state directories and their folders.
+fn with_data(states: &[PathBuf]) -> Vec<PathBuf> {
+    let entries = states.iter().flat_map(|state| state.read_dir()).flatten();
+    let mut folders = states.to_vec();
+    folders.extend(entries.flatten().map(|entry| entry.path()));
     folders.retain(|folder| has_data(folder));
     folders.sort();
     folders
