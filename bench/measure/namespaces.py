@@ -102,6 +102,7 @@ class Ticketing(Nodes):
             *(f"--slot={slot}", f"--data-dir={data}", f"--cluster={','.join(members)}"),
             *(f"--listen={self.clients[slot]}", f"--peer-listen={self.hosts[slot]}:{PEER_PORT}"),
             f"--http-listen={self.hosts[slot]}:{HTTP_PORT}",
+            *("--allow-plaintext=on", "--restart-grace=0"),
         ]
 
     def leader(self) -> int | None:

@@ -45,6 +45,7 @@ class NamedCluster:
                 {"TICKETING_SECRET": SECRET, "TICKETING_CLUSTER_SECRET": SECRET[::-1] * 2},
                 [ticketingd_path()],
                 listen=f"{host}:{PORTS[slot]}",
+                allow_plaintext="on",
             )
             for slot, host in enumerate(hosts)
         ]

@@ -66,6 +66,7 @@ WITHOUT_SMALL_SEGMENTS = (*WITHOUT_CONFLICT, "ff24fa34")
 REPAIRED_MIB = (4, 2, 1)
 """The sizes of the log segments in `repaired.tar.gz`, oldest first."""
 PAUSE_S = 6 * 3_600
+ADMIN_SECRET = "the-secret-of-the-administrators"
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
 
 
@@ -77,7 +78,10 @@ def access_settings(commit: str, folder: Path) -> dict[str, str]:
     secrets.write_text("".join(f"{name} {secret}\n" for name, secret in SECRETS.items()))
     secrets.chmod(0o600)
     access.write_text("all *\nbilling billing/\n")
-    return {"secret_file": str(secrets), "access_file": str(access)}
+    (admins := folder / "admin-secret").touch(0o600)
+    admins.write_text(ADMIN_SECRET)
+    files = {"secret_file": secrets, "access_file": access, "admin_secret_file": admins}
+    return {name: str(path) for name, path in files.items()}
 
 
 def secret_of(commit: str) -> str:
@@ -88,6 +92,7 @@ def secret_of(commit: str) -> str:
 def admin(server: ServerProcess, *words: str) -> Any:
     """Run `ticketing-admin` against a server, and return its JSON output."""
     (address,) = server.values("admin-listen")
+    os.environ["TICKETING_ADMIN_SECRET"] = ADMIN_SECRET
     with redirect_stdout(io.StringIO()) as output:
         assert run_admin(["--address", address, "--json", *words]) == 0
     return json.loads(output.getvalue())

@@ -50,7 +50,7 @@ def test_a_forked_worker_that_exits_frees_all_its_keys(keys: int, round_trip_s: 
     """
     with (
         slow_link(round_trip_s),
-        ServerThread(SECRET, listen=f"{NEAR}:0", restart_grace="0") as server,
+        ServerThread(SECRET, listen=f"{NEAR}:0", allow_plaintext="on") as server,
     ):
         run_program(program, f"ticketing://{FAR}:{server.address[1]}")
         assert_empty(server)

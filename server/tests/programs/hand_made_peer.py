@@ -127,6 +127,7 @@ class NodeWithPeer:
             cluster=self.members,
             slot=str(slot),
             data_dir=str(self.data),
+            allow_plaintext="off" if host == "127.0.0.1" else "on",
         )
         stack.enter_context(closing(self.node))
 

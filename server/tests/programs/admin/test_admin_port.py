@@ -263,8 +263,8 @@ def test_the_port_is_closed_by_default(start: Start, tmp_path: Path) -> None:
         (
             "--check --admin-listen=127.0.0.1:0 --access-file=file",
             {"TICKETING_SECRET": SECRET},
-            0,
-            "can list and release all teams' tickets",
+            2,
+            "every user of this machine could end tickets",
         ),
     ],
 )

@@ -178,25 +178,3 @@ def test_a_refused_rule_does_not_keep_a_removed_admin_secret(
         write_files(tmp_path, access_file=RULES.replace("ops *", "ops o/"), admin_secret_file=OPS)
         server.reload()
         assert [is_let_in(server, "admin", secret) for secret in (NEW, OPS)] == [False, True]
-
-
-@compares_settings
-@pytest.mark.parametrize(
-    ("flags", "warned"),
-    [
-        ({}, ["/status"]),
-        ({"http-listen": "off"}, []),
-        ({"admin-listen": "127.0.0.1:5229"}, ["/status", "127.0.0.1:5229"]),
-        ({"admin-listen": "unix:/admin", "http-token-file": OPS}, []),
-        ({"admin-listen": "127.0.0.1:5229", "admin-secret-file": OPS}, ["/status"]),
-        ({"admin-listen": "127.0.0.1:5229", "access-file": ""}, []),
-    ],
-)
-def test_ports_that_bypass_the_access_file_get_a_warning(
-    flags: dict[str, str], warned: list[str], tmp_path: Path
-) -> None:
-    given = {"secret-file": SECRETS, "access-file": RULES} | flags
-    given |= write_files(tmp_path, **{name: text for name, text in given.items() if "file" in name})
-    words = {name: [text] for name, text in given.items() if flags.get(name) != ""}
-    warnings = [text for text in load(gather(words, {})).warnings if "all teams" in text]
-    assert [text.partition(";")[0].split()[-1] for text in warnings] == warned

@@ -30,7 +30,7 @@ class Moved:
         port = members[1].partition("/")[0].removeprefix(OLD)
         members[1] = members[1].replace(OLD, NAME, 1)
         cluster.nodes[0].close()
-        cluster.nodes[0] = cluster.node(0, cluster=",".join(members))
+        cluster.nodes[0] = cluster.node(0, cluster=",".join(members), allow_plaintext="on")
         self.dns = SystemFaults(folder / "faults", cluster.nodes[0])
         self.dns.resolve(NAME, OLD)
         cluster.start()

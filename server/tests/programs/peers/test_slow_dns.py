@@ -42,7 +42,7 @@ def test_sigterm_ends_a_server_that_waits_for_its_own_name(
         members = ",".join(f"127.0.0.1:{port}/127.0.0.1:{port + 3}" for port in (1, 2, 3))
         settings |= {"cluster": members, "slot": "2", "data_dir": str(tmp_path / "data")}
     env = {"TICKETING_CLUSTER_SECRET": SECRET * 2} if "cluster" in settings else {}
-    with closing(Server(program, SECRET, env, restart_grace="0", **settings)) as server:
+    with closing(Server(program, SECRET, env, allow_plaintext="on", **settings)) as server:
         faults = SystemFaults(tmp_path / "faults", server)
         faults.resolve("a.example", HANG)
         server.begin()
@@ -60,6 +60,7 @@ def _node(program: list[str], folder: Path, slot: int, host: str) -> Server:
         SECRET,
         env={"TICKETING_CLUSTER_SECRET": SECRET[::-1]},
         cluster=cluster,
+        allow_plaintext="on",
         slot=str(slot),
         listen=f"127.0.0.1:{6000 + slot}",
         peer_listen=f"{host}:5226",

@@ -39,7 +39,13 @@ def test_the_journal_gets_each_lines_priority(
 @pytest.mark.parametrize("flag", ["--no-such-flag", "--listen=192.0.2.1:1"])
 def test_every_line_of_a_refusal_is_an_error(program: list[str], flag: str) -> None:
     """The first flag is refused before the log begins, and the second after."""
-    words = [flag, "--restart-grace=0", "--http-listen=off", "--log-level=error"]
+    words = [
+        flag,
+        "--allow-plaintext=on",
+        "--data-dir=off",
+        "--http-listen=off",
+        "--log-level=error",
+    ]
     secret = {"TICKETING_SECRET": "the-secret-of-the-journal-tests"}
     plain = run(program, *words, **secret).stderr.splitlines()
     assert plain
