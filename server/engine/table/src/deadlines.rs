@@ -195,7 +195,7 @@ fn entries_of_many_heaps_come_out_in_order_while_the_heaps_are_pruned() {
     let mut deadlines = Deadlines::new();
     (0..COUNT).for_each(|order| deadlines.add(order * 7_919 % COUNT, order, 0));
     for next in (0..COUNT).step_by(3) {
-        let is_valid = |entry: &Entry| entry.due_ns >= next && entry.due_ns % 3 == 0;
+        let is_valid = |entry: &Entry| entry.due_ns >= next && entry.due_ns.is_multiple_of(3);
         assert_eq!(
             (
                 deadlines.first_due(NEVER, is_valid),

@@ -52,7 +52,7 @@ pub(super) fn paused_start(
 /// Return whether a pause comes from a founding, and not from a restore or recovery. An image has
 /// no field for the reason, so only the former ends on a whole millisecond.
 pub fn is_founding_pause(until_ns: u64) -> bool {
-    until_ns % MS == 0
+    until_ns.is_multiple_of(MS)
 }
 
 /// Return how much longer a stopped node's grants are paused.

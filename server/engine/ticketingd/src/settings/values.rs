@@ -218,7 +218,7 @@ pub fn short_duration(ms: u64) -> String {
 pub fn show_duration(ms: u64) -> String {
     match UNITS
         .iter()
-        .find(|(unit_ms, _)| ms >= *unit_ms && ms % unit_ms == 0)
+        .find(|(unit_ms, _)| ms >= *unit_ms && ms.is_multiple_of(*unit_ms))
     {
         Some((unit_ms, words)) => format!("{}{}", ms / unit_ms, words[0]),
         None => "0".into(),
