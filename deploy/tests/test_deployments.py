@@ -97,6 +97,14 @@ def test_both_images_keep_their_tickets_and_their_admin_socket_in_volumes() -> N
     assert "/" in image_environment(TICKETINGD)["PATH"].split(":")
 
 
+@pytest.mark.parametrize("image", IMAGES)
+def test_no_image_chooses_plain_text(image: str, tmp_path: Path) -> None:
+    environment = image_environment(image) | {"TICKETING_SECRET": SECRET}
+    folders = {WRITABLE: str(tmp_path)}
+    server = Container(image, "", image_command(image), environment, folders, tmp_path / "log")
+    assert "TICKETING_ALLOW_PLAINTEXT" in server.refusal()
+
+
 @pytest.mark.parametrize("chosen", ["", *IMAGES])
 @pytest.mark.parametrize("name", COMPOSE_FILES)
 def test_compose_builds_ticketingd_or_the_chosen_server(

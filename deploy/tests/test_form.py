@@ -16,6 +16,7 @@ from containers import (
     DEPLOY,
     IMAGES,
     REFERENCE,
+    SOCKETS,
     TICKETINGD,
     Container,
     expect_tickets_to_survive_swaps,
@@ -116,8 +117,9 @@ def test_systemd_accepts_the_unit_and_the_server_its_settings(
         assert "/etc/" not in path or path.replace("/etc/ticketing", "secrets") in blocks["start"]
     (tmp_path / AWKWARD).mkdir()
     # --check binds the ports, and a parallel test may be using the default ones.
-    ports = dict(zip(("5225", "5227", "5228", "5229"), free_ports(4), strict=True))
+    ports = dict(zip(("5225", "5227", "5228"), free_ports(3), strict=True))
     text = re.sub(r"(?<=:)522\d\b", lambda found: str(ports[found[0]]), text)
+    text = text.replace(SOCKETS, str(tmp_path))
     (tmp_path / "local.env").write_text(
         text.replace("/etc/ticketing", "secrets").replace("/srv", ".")
     )
@@ -150,7 +152,7 @@ def test_compose_accepts_the_file(
         }
         assert service["read_only"]
         assert service["image"].startswith(f"{program}:")
-        assert ("TICKETING_DATA_DIR" in service["environment"]) == (mode != "memory")
+        assert (service["environment"]["TICKETING_DATA_DIR"] == "off") == (mode == "memory")
         assert service["pull_policy"] == "never"
         assert int(service["mem_limit"]) == 1 << 30
         assert service["environment"]["TICKETING_MAX_MEMORY"] == "1GiB"
@@ -161,7 +163,8 @@ def test_the_compose_files_of_three_machines_form_a_cluster_of_either_image(
 ) -> None:
     addresses = loopback_addresses(3)
     hosts = hosts_of("3", HOSTS)
-    blocks = form.fill(mode="3", platform="compose", tls=False, admin=False, **hosts)
+    form.fill(mode="3", platform="compose", tls=False, admin=False, **hosts)
+    blocks = form.fill(allow_plaintext=True)
     shell(blocks["secrets"], tmp_path)
 
     def node(slot: int, image: str) -> Container:
@@ -276,9 +279,7 @@ def test_ticketingd_gets_only_settings_that_it_has(form: Form, tmp_path: Path) -
     assert "--loop asyncio" in form.fill()["command-0"]
     command = form.fill(server=TICKETINGD)["command-0"]
     assert ("--loop" in command, "--failover-grace 9s" in command) == (False, True)
-    assert form.fill(mode="memory", host_0="a.example", restart_grace="") == {}
-    assert form.problem("restart-grace")
-    variables = variables_in(form.fill(restart_grace="1m")["environment-0"], tmp_path)
+    variables = variables_in(form.fill(mode="memory")["environment-0"], tmp_path)
     assert variables["TICKETING_MAX_WAITERS"] == "7"
     assert "TICKETING_FAILOVER_GRACE" not in variables
     assert form.page.is_hidden("[name=failover-grace]")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 from containers import (
+    ADMIN_SOCKET,
     REFERENCE,
     START_TIMEOUT_S,
     TICKETINGD,
@@ -155,7 +156,7 @@ def test_with_compose_one_image_backs_up_and_restores(form: Form, tmp_path: Path
         program, image = local_program(TICKETINGD), service["image"]
         assert blocks["image"].count("docker build") == 1
         stand_ins = f"""
-            export TICKETING_ADMIN_ADDRESS={address}:5229
+            export TICKETING_ADMIN_ADDRESS={server.translate(ADMIN_SOCKET)}
             sudo() {{ mkdir -p "$7"; }}
             docker() {{ until [ $1 = {image} ]; do shift; done; shift; {program} "$@"; }}
         """

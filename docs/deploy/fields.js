@@ -115,7 +115,10 @@ function settingField(setting) {
     type: choices ? "select" : "text",
     options: choices?.map((choice) => [choice === setting.default ? "" : choice, choice]),
     hint: () => `${about[0].toUpperCase()}${about.slice(1)}.`,
-    usual: (plan) => (name === "keepalive" && plan.isCluster ? SERVER.clusterKeepalive : setting.default),
+    usual(plan) {
+      if (name === "keepalive" && plan.isCluster) return SERVER.clusterKeepalive;
+      return (name === "max-lease" && plan.usualMaxLease) || setting.default;
+    },
     applies: (plan) => plan.accepts(name),
     check: (text) => text && checkSetting(setting, text),
   };
@@ -126,8 +129,6 @@ function settingField(setting) {
  * @returns {Field}
  */
 function restartGraceField(setting) {
-  /** @param {Plan} plan */
-  const isRequired = (plan) => plan.isMemory && plan.isExposed;
   return {
     ...settingField(setting),
     label: "Longest lease of your clients",
@@ -135,11 +136,10 @@ function restartGraceField(setting) {
     hint: (plan) =>
       `A lease is ${SERVER.usualLease} unless a client sets its own. This becomes --restart-grace: ` +
       (plan.isMemory
-        ? "a restart forgets all tickets, so the server then grants nothing for this long."
+        ? "a restart forgets all tickets, so the server then grants nothing for this long, and it refuses longer leases."
         : "a server without data may have lost its disk, so it grants nothing for this long. This delays the first start too, but no normal restart.") +
       " With 0, it grants at once.",
-    usual: (plan) => (isRequired(plan) ? "" : setting.default),
-    check: (text, plan) => (text || isRequired(plan) ? checkSetting(setting, text) : ""),
+    usual: (plan) => plan.usualGrace,
   };
 }
 
@@ -257,11 +257,19 @@ const GROUPS = [
       { name: "tls", label: "Encrypt connections with TLS", type: "checkbox", initial: "on" },
       { name: "client-ca", label: "Clients must present a certificate", type: "checkbox", applies: (plan) => plan.hasTls },
       {
+        name: "allow-plaintext",
+        label: "Allow plain text between machines",
+        type: "checkbox",
+        hint: () => "Anyone who can read the network sees what isn't encrypted. This also opens the console to other machines, and it has no TLS.",
+        applies: (plan) => plan.accepts("allow-plaintext"),
+        check: (text, plan) => (text || plan.hasTls ? "" : "Without TLS, keys and tokens cross the network in plain text. Turn TLS on, or allow this."),
+      },
+      {
         name: "admin",
         label: "Allow admin commands on the server's machine",
         type: "checkbox",
         initial: "on",
-        hint: () => "Backups and forced releases need it.",
+        hint: (plan) => `Backups and forced releases need it.${plan.asksFor("admin") ? " Give the commands the admin port with --address." : ""}`,
         applies: (plan) => !plan.isMemory,
       },
       {
@@ -315,6 +323,6 @@ const GROUPS = [
   {
     title: "Limits and logs",
     look: "folded",
-    fields: SERVER.settings.filter(({ name }) => name !== "restart-grace" && name !== "max-memory").map(settingField),
+    fields: SERVER.settings.filter(({ name }) => !["allow-plaintext", "restart-grace", "max-memory"].includes(name)).map(settingField),
   },
 ];

@@ -88,18 +88,26 @@ class Plan {
     this.isLocal = this.hasHosts && this.nodes.every((node) => isLoopback(node.host));
     /** In a container, even requests from the same machine arrive from another address. */
     this.isExposed = this.isContainer || !this.isLocal;
+    /** Whether containers publish their ports only on loopback addresses. A server can't see that. */
+    this.isPublishedLocally = this.platform === "compose" && this.isLocal;
+    this.allowsPlaintext = this.isLocal ? this.isPublishedLocally : Boolean(answers["allow-plaintext"]);
+    this.usualGrace = this.isMemory || this.isExposed ? SERVER.usualLease : "0";
+    this.grace = answers["restart-grace"] || this.usualGrace;
+    /** The default of --max-lease if the grace lowers it, or "". */
+    this.usualMaxLease = this.isMemory && durationMs(this.grace) > 0 ? this.grace : "";
   }
 
   /** @param {Port} name */
   asksFor(name) {
     if (name === "client") return true;
     if (this.platform === "helm") return false;
-    return name === "peer" ? this.isCluster : name === "http" || (this.hasAdmin && !this.isContainer);
+    return name === "peer" ? this.isCluster : name === "http" || (this.hasAdmin && this.platform === "command");
   }
 
   /** @param {string} name The name of a setting that has its own field. */
   accepts(name) {
     if (name === "failover-grace") return !this.isMemory;
+    if (name === "allow-plaintext") return !this.isLocal;
     if (name === "relay") return this.isCluster;
     return !(this.isDaemon && SERVER.notInDaemon.includes(name));
   }
@@ -121,12 +129,10 @@ class Plan {
 
   /** The secret files, by the setting that names each one. */
   get secrets() {
-    // Without a token, every process on the server's machine could read all teams' keys.
-    const needsToken = this.isExposed || this.teams.length > 0;
     return {
       "secret-file": "secret",
       ...(this.isCluster && { "cluster-secret-file": "cluster-secret" }),
-      ...(needsToken && !this.isMemory && { "http-token-file": "console-token" }),
+      ...(!this.isMemory && { "http-token-file": "console-token" }),
       ...(this.hasAdmin && { "admin-secret-file": "admin-secret" }),
     };
   }
@@ -154,8 +160,7 @@ class Plan {
    * @param {Member} node
    */
   peerOf(node) {
-    const isInside = this.platform === "compose" && this.isLocal;
-    return isInside ? { host: `node${node.slot}`, port: USUAL_PORTS.peer } : { host: node.host, port: node.ports.peer };
+    return this.isPublishedLocally ? { host: `node${node.slot}`, port: USUAL_PORTS.peer } : { host: node.host, port: node.ports.peer };
   }
 
   /**
@@ -190,16 +195,18 @@ class Plan {
       return `${address(host, port)}/${this.endpoints[slot]}`;
     });
     const hasName = !this.isMemory && !isAddress(node.host) && !isLoopback(node.host);
-    // ticketingd serves its console only if it has a token or a host name for it.
-    const needsName = this.isDaemon && !this.isMemory && !this.secrets["http-token-file"];
+    // Only the units and the images have a folder for the socket.
+    const admin = this.platform === "command" ? address(LOOPBACK, ports.admin) : SERVER.adminSocket;
+    const data = this.isContainer ? SERVER.imageData : this.dataOf(node);
     return {
       ...(this.isCluster && { slot: String(node.slot), cluster: cluster.join(",") }),
       listen: listen(ports.client),
       ...(this.isCluster && { "peer-listen": listen(ports.peer) }),
       "http-listen": listen(ports.http),
-      ...((hasName || needsName) && { "http-host": hasName ? node.host : "localhost" }),
-      ...(this.hasAdmin && { "admin-listen": address(LOOPBACK, ports.admin) }),
-      ...(!this.isMemory && { "data-dir": this.isContainer ? SERVER.imageData : this.dataOf(node) }),
+      ...(hasName && { "http-host": node.host }),
+      ...((this.hasAdmin || this.isContainer) && { "admin-listen": this.hasAdmin ? admin : "off" }),
+      "data-dir": this.isMemory ? "off" : data,
+      ...(this.allowsPlaintext && { "allow-plaintext": "on" }),
       ...Object.fromEntries(Object.entries(this.files).map(([name, file]) => [name, `${folder}/${file}`])),
       ...this.chosen,
     };

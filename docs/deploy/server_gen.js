@@ -230,6 +230,7 @@ const SERVER = {
     }
   },
   "imageUser": "10001",
+  "adminSocket": "unix:/run/ticketing/admin.sock",
   "imageData": "/var/lib/ticketing/data",
   "service": {
     "read_only": true,

@@ -206,38 +206,75 @@ function checkStep(plan) {
   return { title: "Check it", text, blocks: [{ id: "check", name: "Check command", lines }] };
 }
 
+/** @param {Plan} plan */
+function httpAddresses(plan) {
+  return plan.nodes.map(({ host, ports }) => address(host, ports.http));
+}
+
+/**
+ * Returns the commands that lead from a port on the reader's computer to a console, if the reader needs any.
+ * @param {Plan} plan
+ * @returns {{name: string, port: number, command: string}[]}
+ */
+function tunnelsOf(plan) {
+  if (plan.platform === "helm") {
+    const port = USUAL_PORTS.http;
+    return [{ name: "Port forward", port, command: `kubectl --namespace ${plan.namespace} port-forward pod/ticketing-0 ${port}` }];
+  }
+  if (plan.isLocal || plan.allowsPlaintext) return [];
+  return plan.nodes.map(({ slot, host, ports }) => {
+    const port = USUAL_PORTS.http + 10 * slot;
+    return { name: `Tunnel to ${host}`, port, command: `ssh -N -L ${port}:${address(LOOPBACK, ports.http)} ${host}` };
+  });
+}
+
 /**
  * @param {Plan} plan
+ * @param {string} text Why the setup has no console.
  * @returns {Step}
  */
-function consoleStep(plan) {
-  const isHelm = plan.platform === "helm";
-  const nodes = isHelm ? [address(LOOPBACK, USUAL_PORTS.http)] : plan.nodes.map(({ host, ports }) => address(host, ports.http));
-  if (plan.isMemory) {
-    const blocks = [{ id: "console", name: "Metrics URL", lines: [`http://${nodes[0]}/metrics`] }];
-    return { title: "Open the metrics", text: "In memory mode, these steps leave the console off. The setting --http-token-file turns it on.", blocks };
-  }
-  const token = plan.secrets["http-token-file"];
-  const forward = `kubectl --namespace ${plan.namespace} port-forward pod/ticketing-0 ${USUAL_PORTS.http}`;
-  return {
-    title: "Open the console",
-    text:
-      (plan.isCluster ? "Each node has a console, and the leader's shows who holds and waits for each key." : "The console shows who holds and waits for each key.") +
-      (token ? " It asks for the token that the command below prints." : "") +
-      (plan.isLocal || isHelm ? "" : " It doesn't use TLS, so use an SSH tunnel on a network that others can read."),
-    blocks: [
-      ...(isHelm ? [{ id: "forward", name: "Port forward, in its own terminal", lines: [forward] }] : []),
-      { id: "console", name: nodes.length > 1 ? "Console URLs" : "Console URL", lines: nodes.map((node) => `http://${node}`) },
-      ...(token ? [{ id: "token", name: "Token command", lines: commandLines([["cat", `${workFolder(plan)}/${token}`]]) }] : []),
-    ],
-  };
+function metricsStep(plan, text) {
+  const lines = httpAddresses(plan).map((host) => `http://${host}/metrics`);
+  return { title: "Open the metrics", text, blocks: [{ id: "console", name: plan.isCluster ? "Metrics URLs" : "Metrics URL", lines }] };
 }
 
 /**
  * @param {Plan} plan
  * @returns {Step}
  */
+function consoleStep(plan) {
+  if (plan.isMemory) return metricsStep(plan, "In memory mode, these steps leave the console off. The setting --http-token-file turns it on.");
+  if (plan.platform === "compose" && !plan.allowsPlaintext) {
+    return metricsStep(
+      plan,
+      "The console is closed, because it has no TLS, and a server in a container can't tell its own machine from others." +
+        " To open it, check “Allow plain text between machines”. Clients and nodes still use TLS then.",
+    );
+  }
+  const tunnels = tunnelsOf(plan);
+  const hosts = tunnels.length ? tunnels.map(({ port }) => address(LOOPBACK, port)) : httpAddresses(plan);
+  return {
+    title: "Open the console",
+    text:
+      (plan.isCluster ? "Each node has a console, and the leader's shows who holds and waits for each key." : "The console shows who holds and waits for each key.") +
+      " It asks for the token that the command below prints." +
+      (tunnels.length ? " It doesn't use TLS, so reach it through a tunnel from your own computer." : "") +
+      (plan.isLocal || tunnels.length ? "" : " It doesn't use TLS, so use an SSH tunnel on a network that others can read."),
+    blocks: [
+      ...tunnels.map(({ name, command }, place) => ({ id: `tunnel-${place}`, name: `${name}, in its own terminal`, lines: [command] })),
+      { id: "console", name: hosts.length > 1 ? "Console URLs" : "Console URL", lines: hosts.map((host) => `http://${host}`) },
+      { id: "token", name: "Token command", lines: commandLines([["cat", `${workFolder(plan)}/${plan.secrets["http-token-file"]}`]]) },
+    ],
+  };
+}
+
+/**
+ * @param {Plan} plan
+ * @returns {Step | []}
+ */
 function lockStep(plan) {
+  // The Rust example asks for the usual lease, which such a server refuses.
+  if (plan.isMemory && durationMs(plan.chosen["max-lease"] || plan.usualMaxLease) < durationMs(SERVER.usualLease)) return [];
   const build = [
     ["cargo", "install", "--locked", "--debug", "--root", BUILT, "--path", `${CLONE}/clients/rust`],
     ["--example", "quickstart", ...(plan.hasTls ? ["--features", "tls"] : [])],
@@ -245,14 +282,13 @@ function lockStep(plan) {
   const lines = plan.isMemory
     ? chained([commandLines(build), [`${BUILT}/bin/quickstart`]])
     : [`${installed(plan, "ticketing")} run orders/42 -- \\`, `  sh -c 'echo "I hold $TICKETING_KEY with token $TICKETING_TOKEN"'`];
-  const grace = plan.chosen["restart-grace"];
   return {
     title: "Take your first lock",
     text:
       `When ${plan.isCluster ? "all nodes have" : "the server has"} started, run this in the terminal that has the client variables.` +
       ` It ${plan.isMemory ? "builds the Rust client's example, which " : ""}` +
       "locks the key orders/42, prints its fencing token, and releases it." +
-      (grace && durationMs(grace) > 0 ? ` The first grant comes ${grace} after the start, when any earlier lease would have ended.` : "") +
+      (durationMs(plan.grace) > 0 ? ` The first grant comes ${plan.grace} after the start, when any earlier lease would have ended.` : "") +
       (plan.hasHosts ? "" : " The nodes' names resolve only inside Kubernetes, so run this and the last step there.") +
       " If it fails, go on to the check.",
     blocks: [{ id: "lock", name: "First lock", lines }],

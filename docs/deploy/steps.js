@@ -170,11 +170,13 @@ function composeFile(plan, nodes) {
     ],
     ...SERVER.service,
   });
-  return composeLines({
+  const why = "# The ports are published only on loopback addresses, so the plain text that this file allows stays on this machine.";
+  const lines = composeLines({
     name: projectOf(plan, nodes[0]),
     services: Object.fromEntries(nodes.map((node) => [nameOf(node), service(node)])),
     ...(!plan.isMemory && { volumes: Object.fromEntries(nodes.map((node) => [nameOf(node), volumeOf(node)])) }),
   });
+  return plan.isPublishedLocally ? [why, ...lines] : lines;
 }
 
 /**
@@ -243,8 +245,8 @@ function composeAdminStep(plan) {
   const name = `${projectOf(plan, node)}-${serviceOf(plan, node)}-1`;
   const volumes = [["--volumes-from", name], ["--volume", `${BACKUPS}:${BACKUPS}`]];
   const snapshot = commandLines([
-    // The admin port is on the container's own loopback address.
-    ...adminContainer(plan, [...volumes, ["--network", `container:${name}`]]),
+    // One of the server's volumes has the admin socket.
+    ...adminContainer(plan, volumes),
     ["snapshot", "--secret-file", `/etc/ticketing/${plan.secrets["admin-secret-file"]}`],
   ]);
   const backup = [`sudo install -d -m 700 -o ${SERVER.imageUser} ${BACKUPS}`, `${snapshot.join("\n")} ${BACKUPS}/$(date +%F-%H%M%S).snap`];
@@ -271,17 +273,17 @@ function helmSteps(plan) {
   const { "secret-file": _, "cluster-secret-file": nodes, ...others } = plan.secrets;
   const { "secret-file": clients, "access-file": access } = plan.files;
   const more = { ...others, ...(plan.hasClientCa && { "tls-client-ca": "clients-ca.pem" }) };
-  const { "restart-grace": restartGrace, "max-memory": _memory, ...chosen } = plan.chosen;
+  const { "restart-grace": restartGrace, "max-memory": _memory, "allow-plaintext": _plaintext, ...chosen } = plan.chosen;
   const settings = {
     ...Object.fromEntries(Object.entries(more).map(([name, file]) => [name, `/etc/ticketing/secrets/${file}`])),
-    ...(plan.hasAdmin && { "admin-listen": address(LOOPBACK, USUAL_PORTS.admin) }),
+    ...(!plan.hasAdmin && { "admin-listen": "off" }),
     ...chosen,
   };
   const values = {
     nodes: plan.size,
     image: { repository: plan.image, ...(plan.isImageLocal && { pullPolicy: "Never" }) },
     secrets: { existing: "ticketing-secrets", ...(access && { access: true }) },
-    ...(plan.hasTls && { tls: { existing: "ticketing-tls" } }),
+    tls: { ...(plan.hasTls && { existing: "ticketing-tls" }), ...(plan.allowsPlaintext && { allowPlaintext: true }) },
     ...(plan.hasHosts && { external: { serviceType: "LoadBalancer", addresses: plan.endpoints } }),
     ...(restartGrace && { restartGrace }),
     // The chart passes the limit on as --max-memory.

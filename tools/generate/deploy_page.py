@@ -96,6 +96,7 @@ def script() -> str:
             "ticketing-server": image_of(DEPLOY / "Dockerfile"),
         },
         "imageUser": found(r"^USER (\d+)", DEPLOY / "Dockerfile")[1],
+        "adminSocket": found(r"TICKETING_ADMIN_LISTEN=(\S+)", DEPLOY / "Dockerfile")[1],
         "imageData": service["environment"]["TICKETING_DATA_DIR"],
         "service": {key: service[key] for key in service if key not in _FROM_THE_FORM},
         "programDirectory": found(r"^ExecStart=(.+)/ticketing-server$", unit)[1],
