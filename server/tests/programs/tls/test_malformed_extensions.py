@@ -30,8 +30,9 @@ EXTENSIONS = {
     "authorityKeyIdentifier": "2.5.29.35",
     "nsComment": "2.16.840.1.113730.1.13",
     "authorityInfoAccess": "1.3.6.1.5.5.7.1.1",
+    "long": "1.2" + ".3" * 60,
 }
-UNREAD = ["nsComment", "authorityInfoAccess"]
+UNREAD = ["nsComment", "authorityInfoAccess", "long"]
 
 
 class Altered(Certificate):
@@ -44,7 +45,7 @@ class Altered(Certificate):
             if not self.replacement or extension.oid != self.replacement.oid:
                 yield extension, is_critical
         if self.replacement:
-            yield self.replacement, False
+            yield self.replacement, self.replacement.oid.dotted_string == EXTENSIONS["long"]
 
 
 @contextmanager
@@ -111,6 +112,13 @@ def test_an_unused_authority_or_extension_does_no_harm(
 ) -> None:
     with serving(program, tmp_path, holder, extension, NULL) as server:
         assert is_greeted(server, tmp_path), server.log
+
+
+@only_ticketingd("OpenSSL doesn't name the extension.")
+def test_a_long_identifier_is_not_logged(program: list[str], tmp_path: Path) -> None:
+    with serving(program, tmp_path, "client", "long", NULL) as server:
+        assert not is_greeted(server, tmp_path)
+        assert "unknown critical extension (unreadable)" in server.logs("tls_failed")
 
 
 def subtree(host: bytes) -> bytes:
