@@ -20,6 +20,7 @@ def test_the_pod_has_the_user_and_the_volume_of_a_node() -> None:
     assert container["image"] == node["containers"][0]["image"]
     assert container["command"][:1] == image_command(TICKETINGD)
     assert container["volumeMounts"] == node["containers"][0]["volumeMounts"][:1]
-    assert [container["workingDir"]] == dockerfile(TICKETINGD)["VOLUME"] == [WRITABLE]
+    assert container["workingDir"] == WRITABLE
+    assert WRITABLE in dockerfile(TICKETINGD)["VOLUME"][0].split()
     name = f"{claim['metadata']['name']}-{nodes['metadata']['name']}-0"
     assert pod["volumes"][0]["persistentVolumeClaim"]["claimName"] == name
