@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from difflib import get_close_matches
 
@@ -40,7 +41,9 @@ def unknown_variables(env: Mapping[str, str]) -> list[str]:
     for name in sorted(env):
         is_known = trimmed(name) in _OF_SERVERS | _OF_OTHERS or name.startswith(of_kubernetes)
         if name.startswith(ENV_PREFIX) and trimmed(env[name]) and not is_known:
-            close = get_close_matches(name, _OF_SERVERS, n=1, cutoff=0.85)
+            close = get_close_matches(name.upper(), _OF_SERVERS, n=1, cutoff=0.85)
             meant = f"; did you mean {close[0]}?" if close else ""
-            found.append(f"{name} is not a setting{meant}")
+            # If a line of an env file lacks its =, a secret may have become part of the name.
+            shown = name if re.fullmatch("[A-Z_]+", name) else f"a variable {ENV_PREFIX}…"
+            found.append(f"{shown} is not a setting{meant}")
     return found

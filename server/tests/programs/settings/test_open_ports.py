@@ -77,6 +77,11 @@ def test_every_unknown_variable_gets_a_warning(program):
     assert "mean TICKETING_CA_FILE" not in log
 
 
+def test_a_secret_that_has_become_part_of_a_name_is_not_logged(program):
+    log = warnings_of(program, TICKETING_SECREThunter2="=")
+    assert ("is not a setting" in log, "hunter2" in log) == (True, False)
+
+
 @pytest.mark.parametrize("mode", [0o600, 0o644])
 def test_every_public_secret_and_key_gets_a_warning(program, tmp_path, mode):
     made = make_certificates(tmp_path)

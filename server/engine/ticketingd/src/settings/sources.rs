@@ -68,6 +68,20 @@ fn suggestion(given: &str, known: impl Iterator<Item = String>, least: f64) -> O
     Some(format!("; did you mean {name}?"))
 }
 
+fn unknown_variable(name: &str) -> String {
+    let meant = suggestion(&name.to_uppercase(), all_variables(), 0.8).unwrap_or_default();
+    // If a line of an env file lacks its =, a secret may have become part of the name.
+    let is_plain = name
+        .bytes()
+        .all(|byte| byte.is_ascii_uppercase() || byte == b'_');
+    let shown = if is_plain {
+        name
+    } else {
+        "a variable TICKETING_…"
+    };
+    format!("{shown} is not a setting{meant}")
+}
+
 fn all_names() -> impl Iterator<Item = &'static str> {
     SETTINGS
         .iter()
@@ -156,9 +170,7 @@ impl Given {
                 if !OTHER_VARIABLES.contains(&name.as_str())
                     && !of_kubernetes.iter().any(|start| name.starts_with(start))
                 {
-                    let meant = suggestion(name, all_variables(), 0.8).unwrap_or_default();
-                    self.warnings
-                        .push(format!("{name} is not a setting{meant}"));
+                    self.warnings.push(unknown_variable(name));
                 }
                 continue;
             };
