@@ -103,8 +103,7 @@ def test_a_line_that_systemd_would_drop_keeps_the_server_from_starting(
     assert "line 1: TICKETING_DATA_DIR" in journal(machine, "-p warning..warning")
     restart_with(f"#{line}\n{others}", code=1)
     eventually(lambda: "line is a comment" in journal(machine, "-p err"), "the refusal is logged")
-    restart_with(others, code=0)
-    client.expect_held("held")
+    restart_with(others, code=1)
     restart_with(f"TICKETING_DATA_DIR=off\n{others}", code=0)
     eventually(lambda: "runs in memory" in journal(machine, "-p warning"), "the server warns")
     quoted = line.replace("=", '="') + '"'

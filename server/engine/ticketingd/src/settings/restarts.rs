@@ -25,8 +25,7 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
     }
     let states = state_directories();
     let (places, used) = match states.first() {
-        // The images keep their data in the first, and the systemd units in the second.
-        Some(state) => (vec![state.join("data"), state.clone()], with_data(&states)),
+        Some(state) => (vec![state.join("data")], with_data(&states)),
         None => {
             let lasting = listen.iter().filter(|address| is_lasting(address));
             let places = lasting.map(place).collect::<Checked<Vec<_>>>()?;
@@ -39,6 +38,7 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
     let path = match &used[..] {
         [] => &places[0],
         [only] if places.contains(only) => only,
+        // The operator must say which data is current. It may be older than a run in memory.
         _ => {
             let found = joined(used.iter().map(|path| format!("{path:?}")), " and ");
             return Err(wrong!("a server's data is in {found}; {CHOICES}"));
