@@ -65,6 +65,22 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
 
 
 @on(EMERGENCY)
+@follows(CHOOSE, RESTORE)
+def test_a_second_restore_of_one_backup_repeats_no_token(site: Site, reader: Reader) -> None:
+    server = site.single()
+    highest = site.take()
+    server.admin("snapshot backup.snap")
+    stop, restore, _ = reader.blocks(RESTORE)
+    # The reader has kept the shell of the first restore, with its variables.
+    choose(reader, server, highest, grace="0s")
+    for _ in range(2):
+        reader.run(stop, server)
+        reader.run(restore, server)
+        earlier, highest = highest, site.take()
+        assert highest > earlier
+
+
+@on(EMERGENCY)
 @follows(NO_BACKUP)
 def test_tokens_rise_without_a_backup(site: Site, reader: Reader) -> None:
     a, b, c = hosts = site.cluster()

@@ -80,6 +80,17 @@ def decode(data: bytes) -> tuple[Snapshot, bytes]:
     return Snapshot(index, term, stamp, configuration), data[at : at + length]
 
 
+def stated_size(head: bytes) -> int | None:
+    """Return the size of the snapshot file that begins with `head`, or None if none does."""
+    try:
+        count = _META.unpack_from(head, len(MAGIC))[-1]
+        at = len(MAGIC) + _META.size + count * _MEMBER.size
+        size: int = at + _LENGTH.size + _LENGTH.unpack_from(head, at)[0] + _CRC.size
+    except error:
+        return None
+    return size if head.startswith(MAGIC) else None
+
+
 def read(data: bytes, table_type: type[Table] = PythonTable) -> tuple[Snapshot, Replica]:
     """Load the metadata and the replica from a snapshot file.
 

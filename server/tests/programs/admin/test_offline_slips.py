@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.polling import WAIT_S
 from ticketing_server.admin.cli.errors import DIRECTORY, DISK, USAGE
+from ticketing_server.protocol.formats_gen import SNAPSHOT_MAGIC
 
 from tests.programs.admin.stored import BACKUP, files, state_of, unpack
 from tests.programs.admin_tool import Tool
@@ -96,6 +97,36 @@ def test_a_compressed_backup_is_named_as_such(tool: Tool, tmp_path: Path) -> Non
             DIRECTORY, "restore", "--snapshot", str(file), "--data-dir", str(data)
         ) == (f"--snapshot: {str(file)!a} is compressed; unpack it first with `{name} -d`")
     assert not data.exists()
+
+
+@pytest.mark.parametrize(
+    ("script", "cause"),
+    [
+        ('"$@" /dev/zero', "its header doesn't match"),
+        ('cat /dev/zero | "$@" -', "its header doesn't match"),
+        ('truncate -s 4G file; "$@" file', "its header doesn't match"),
+        ('cat "$BACKUP" /dev/zero | "$@" -', "damaged"),
+        ('cat "$BACKUP" > file; truncate -s 4G file; "$@" file', "damaged"),
+        ('cat header > file; truncate -s 4G file; "$@" - < file', "damaged"),
+    ],
+    ids=["device", "pipe", "file", "endless-tail", "long-tail", "wrong-size"],
+)
+def test_a_huge_file_is_refused_by_its_beginning(
+    tool: Tool, script: str, cause: str, tmp_path: Path
+) -> None:
+    (tmp_path / "header").write_bytes(SNAPSHOT_MAGIC + b"\x01" * 100)
+    words = [*tool.command(), "restore", "--data-dir", "data", "--snapshot"]
+    done = subprocess.run(
+        ["sh", "-c", f"ulimit -v {1 << 20}; {script}", "sh", *words],
+        cwd=tmp_path,
+        env={**os.environ, "BACKUP": BACKUP},
+        capture_output=True,
+        text=True,
+        timeout=WAIT_S,
+    )
+    assert done.returncode == DIRECTORY, done.stderr
+    assert cause in done.stderr
+    assert not (tmp_path / "data").exists()
 
 
 @pytest.mark.slow

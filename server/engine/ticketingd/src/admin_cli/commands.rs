@@ -78,8 +78,7 @@ const NEW_CLUSTER: &[Word] = &[
         "--tokens-above",
         "N",
         "grant only tokens above N, which should be well above the highest token in use; without \
-         it, new tokens can be too low if a node's clock was ever fast, or if the option was \
-         used before",
+         it, new tokens come from the clock, and keep any lead over it that the log shows",
     ),
 ];
 

@@ -19,6 +19,7 @@ mod set_aside;
 mod tables;
 mod target;
 mod text;
+mod token_lead;
 mod words;
 
 use std::io::{self, ErrorKind, Write};

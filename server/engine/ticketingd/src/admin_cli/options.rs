@@ -8,11 +8,10 @@ use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
 use super::error::{Error, Exit};
 use super::text::{quoted, shell_word};
+use super::token_lead::TOKENS_ABOVE_MAX;
 use crate::settings::as_written::{check_expanded, is_quoted, trimmed};
 use crate::settings::table::Kind;
 
-/// The limit keeps future tokens below 2^63, so that they fit a signed column.
-const TOKENS_ABOVE_MAX: u64 = 9_000_000_000_000_000_000;
 const DURATION: &str = "a duration with its unit (ms, s, m, h, d)";
 
 #[derive(Default)]

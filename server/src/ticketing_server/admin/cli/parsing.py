@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from ticketing_server.admin.cli.errors import USAGE, AdminError
+from ticketing_server.admin.cli.token_lead import TOKENS_ABOVE_MAX
 from ticketing_server.driver.logger import unescape
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 from ticketing_server.settings.as_written import repaired, stray_directory, trimmed, unexpanded
@@ -84,8 +85,7 @@ PREFIX = value(
     trims=False,
 )
 TOKEN = value("a whole number from 0 to 2^64 - 1", count(0, (1 << 64) - 1))
-TOKENS_ABOVE = value("a token from 0 to 9,000,000,000,000,000,000", count(0, 9 * 10**18))
-"""The limit keeps future tokens below 2^63, so that they fit a signed column."""
+TOKENS_ABOVE = value("a token from 0 to 9,000,000,000,000,000,000", count(0, TOKENS_ABOVE_MAX))
 LIMIT = value("a whole number from 1 to 1,000,000", count(1, 1_000_000))
 SLOT = value("a slot from 0 to 4", count(0, 4))
 SLOTS = value("1, 3 or 5", _slots)
