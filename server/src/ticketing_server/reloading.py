@@ -232,7 +232,7 @@ class AccessFiles:
         try:
             found = _read(path, lambda _: self._restricted(secrets))
         except _Unusable as error:
-            values = _values(secrets)
+            values = set(_values(secrets))
             left = tuple(secret for secret in in_use.secrets if secret.value in values)
             return Access(left, in_use.rules, failure, str(error))
         if failure:

@@ -49,7 +49,7 @@ def test_a_name_is_recognised_as_an_env_file_leaves_it(name: str) -> None:
     ("name", "text", "cause"),
     [
         ("ADDRESS", '"127.0.0.1:7"', "without the quotes"),
-        ("SECRET_FILE", "'absent'", "without the quotes"),
+        ("SECRET_FILE", "'/absent'", "without the quotes"),
         ("SECRET_FILE", "~/absent", "nothing expanded ~"),
     ],
 )

@@ -22,6 +22,7 @@ def run_advice(message: str) -> None:
 @pytest.mark.parametrize("form", ["{}\r", " {} ", "{}\n", "\t{}\xa0"])
 def test_white_space_around_a_value_means_nothing(form: str) -> None:
     clean = {setting.env: setting.example for setting in SETTINGS}
+    clean |= {name: f"./{text}" for name, text in clean.items() if name.endswith("_FILE")}
     padded = {name: form.format(text) for name, text in clean.items()}
     assert gather({}, padded).values == gather({}, clean).values
     assert gather({}, {name: form.format("") for name in clean}).values == {}

@@ -171,8 +171,9 @@ def without_secret(secrets: Collection[Secret], rules: Iterable[Rule]) -> list[s
 
 def check_apart(secrets: Iterable[Secret], what: str, values: Collection[bytes]) -> None:
     """Raise ValueError if a restricted secret is one of `values`, which open `what`."""
+    privileged = set(values)
     for secret in secrets:
-        if secret.prefix != ALL_KEYS and secret.value in values:
+        if secret.prefix != ALL_KEYS and secret.value in privileged:
             raise ValueError(
                 f"the secret {secret.name!r} is restricted, but would also open {what}; use"
                 " another secret for that"

@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-_PADDING = re.compile(r"\A[\s\ufeff\u200b]+|[\s\ufeff\u200b]+\Z")
-_QUOTED = re.compile(r"""(["'])(.*)\1(?:\s+#.*)?""")
-_COMMENT = re.compile(r"\s+#(\s.*|[^/]*)\Z")
+_PADDING = re.compile(r"\A[\s\ufeff\u200b]+|(?<![\s\ufeff\u200b])[\s\ufeff\u200b]+\Z")
+_QUOTED = re.compile(r"""(["'])(.*)\1(?:\s+#(?s:.*))?""")
+_COMMENT = re.compile(r"(?<=\s)#(\s)?")
 _FOR_A_SHELL = re.compile(r"\A~[\w.-]*(?=/|\Z)|\$[A-Za-z_]\w*|\$\{[A-Za-z_]\w*\}", re.ASCII)
+_PATH_BYTES_MAX = 4_096
 _NEXT_UNIT = {"d": "h", "h": "m", "m": "s"}
 
 
@@ -25,7 +26,13 @@ def unwrapped(text: str) -> str:
     """Also remove the quotes and the comment that a shell would drop, but Docker passes on."""
     text = trimmed(text)
     quoted = _QUOTED.fullmatch(text)
-    return trimmed(quoted[2]) if quoted else _COMMENT.sub("", text)
+    if quoted:
+        return trimmed(quoted[2])
+    last_slash = text.rfind("/")
+    for mark in _COMMENT.finditer(text):
+        if mark[1] or mark.start() > last_slash:
+            return text[: mark.start()].rstrip()
+    return text
 
 
 def variables(env: Mapping[str, str]) -> dict[str, str]:
@@ -44,6 +51,8 @@ def unexpanded(path: str) -> str:
     A name that exists is taken literally. So is the last name, which may be that of a new file,
     unless the whole path is `~` or `$NAME`.
     """
+    if len(path) > _PATH_BYTES_MAX:
+        return ""  # The system refuses it.
     for found in _FOR_A_SHELL.finditer(path):
         rest, slash, _ = path[found.end() :].partition("/")
         is_whole = found[0] == path and (path == "~" or path.startswith("$"))

@@ -21,12 +21,14 @@ from ticketing_server.settings.as_written import (
     unwrapped,
     variables,
 )
+from ticketing_server.settings.mix_ups import path_for_secret, secret_for_path
 from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import Secret, check_secret
 from ticketing_server.settings.table import BY_NAME, SETTINGS, TlsFiles
 from ticketing_server.settings.values import DURATION_EXAMPLES
 
 _SHOWN_BYTES_MAX = 200
+_SECRET_VARIABLES = ("TICKETING_SECRET", "TICKETING_ADMIN_SECRET", "TICKETING_CLUSTER_SECRET")
 
 
 class SettingsError(Exception):
@@ -103,6 +105,9 @@ def gather(flags: Mapping[str, Sequence[str]], env: Mapping[str, str]) -> Given:
             written[setting.name] = (env[setting.env], "env")
     given = Given({name: (trimmed(text), by) for name, (text, by) in written.items()}, env)
     _check_variables(given)
+    for name in _SECRET_VARIABLES:
+        if problem := path_for_secret(name, env.get(name, "")):
+            raise SettingsError(problem)
     if given.text("data-dir") and (problem := stray_directory(written["data-dir"][0])):
         raise SettingsError(f"{given.called('data-dir')}: {problem}")
     return given
@@ -112,12 +117,14 @@ def _check_variables(given: Given) -> None:
     """Raise SettingsError if a variable contains more of an env file than its value."""
     texts = {name: text for name, (text, source) in given.values.items() if source == "env"}
     for name, text in texts.items():
-        if re.search(r"[\r\n]\s*\w+=", text):
+        if re.search(r"[\r\n][^\S\r\n]*\w+=", text):
             # The value isn't shown, because one of those lines may set a secret.
             raise SettingsError(
                 f"{given.called(name)} contains more lines of an env file; save the file with LF"
                 " line endings"
             )
+        if problem := secret_for_path(given.called(name), text):
+            raise SettingsError(problem)
     meant = {name: unwrapped(text) or None for name, text in texts.items()}
     for name, text in texts.items():
         if meant[name] != text:

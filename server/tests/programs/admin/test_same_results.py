@@ -268,7 +268,7 @@ def test_both_tools_have_the_same_commands_and_flags() -> None:
     ("variables", "words", "cause"),
     [
         ({"\ufeffTICKETING_ADMIN_ADDRESS": '"127.0.0.1:7"'}, "", "without the quotes"),
-        ({"export TICKETING_ADMIN_SECRET_FILE": "'absent'\r"}, "", "without the quotes"),
+        ({"export TICKETING_ADMIN_SECRET_FILE": "'/absent'\r"}, "", "without the quotes"),
         ({"TICKETING_ADMIN_SECRET_FILE": "~/absent"}, "", "nothing expanded ~"),
         ({"TICKETING_ADMIN_SECRET": "with a space, and long enough"}, "", "printable ASCII"),
         ({"TICKETING_ADMIN_SECRET": 20 * "s"}, "--address a.invalid:1", "without TLS, others"),

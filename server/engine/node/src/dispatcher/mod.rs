@@ -261,18 +261,18 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Accept these secrets, and close the connections that used another or whose prefix has
     /// changed.
     pub fn replace_secrets(&mut self, secrets: Vec<Secret>, now: u64) {
-        self.secrets = secrets;
+        // As in a handshake, the last of several names for one secret counts.
+        let by_value: BTreeMap<_, _> = secrets
+            .iter()
+            .map(|secret| (&secret.value, secret))
+            .collect();
+        self.secrets.clone_from(&secrets);
         for handle in self.client_handles() {
             let connection = &mut self.connections[handle];
             let Some(Identity { secret: used, .. }) = &mut connection.identity else {
                 continue;
             };
-            // As in a handshake, the last of several names for one secret counts.
-            let (level, reason, last_frame) = match self
-                .secrets
-                .iter()
-                .rfind(|secret| secret.value == used.value)
-            {
+            let (level, reason, last_frame) = match by_value.get(&used.value).copied() {
                 None => (
                     Level::Warning,
                     "secret_removed",

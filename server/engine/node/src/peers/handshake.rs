@@ -8,6 +8,8 @@
 //! The listener checks first, so the dialer never takes a rejected connection for established.
 //! spec/FORMATS.md describes the frames.
 
+use std::collections::BTreeSet;
+
 use ring::hmac;
 
 use super::frames::{frame, Frame};
@@ -50,7 +52,8 @@ impl Handshake {
 
     /// Whether the handshake has used, or may still use, a secret that isn't listed.
     pub fn relies_on_other_than(&self, secrets: &[Vec<u8>]) -> bool {
-        self.secrets.iter().any(|secret| !secrets.contains(secret))
+        let listed = BTreeSet::from_iter(secrets);
+        self.secrets.iter().any(|secret| !listed.contains(secret))
     }
 
     /// Return the first bytes to send. A listener has none.

@@ -20,7 +20,7 @@ use crate::settings::sources::ADMIN_SECRET_VARIABLE;
 use crate::settings::tls::certificate::{Certificate, Role};
 use crate::settings::tls::{caller_config, missing_purpose, own_chain, pem};
 use crate::settings::values::{unix_path_limit, Address};
-use crate::settings::{lines, secrets};
+use crate::settings::{lines, mix_ups, secrets};
 
 const ADDRESS_VARIABLE: &str = "TICKETING_ADMIN_ADDRESS";
 const SECRET_FILE_VARIABLE: &str = "TICKETING_ADMIN_SECRET_FILE";
@@ -164,6 +164,8 @@ fn secret(options: &Options) -> Result<Option<Bearer>, Error> {
     let (called, path) = match &options.secret_file {
         Some(path) => ("--secret-file", path.clone()),
         None if !text.is_empty() => {
+            mix_ups::check_secret(ADMIN_SECRET_VARIABLE, &text.to_string_lossy())
+                .map_err(|why| Exit::Usage.because(why))?;
             let found = Secret::new("default", text.as_encoded_bytes())
                 .and_then(|secret| fit_for_headers(vec![secret]));
             let note = match about_quotes(&text) {
@@ -180,10 +182,12 @@ fn secret(options: &Options) -> Result<Option<Bearer>, Error> {
                 source: format!("{ADMIN_SECRET_VARIABLE}{note}"),
             }));
         }
-        None if has_file => (
-            SECRET_FILE_VARIABLE,
-            options::path(&file).map_err(|why| wrong(SECRET_FILE_VARIABLE, why))?,
-        ),
+        None if has_file => {
+            mix_ups::check_file(SECRET_FILE_VARIABLE, trimmed(&file.to_string_lossy()))
+                .map_err(|why| Exit::Usage.because(why))?;
+            let path = options::path(&file).map_err(|why| wrong(SECRET_FILE_VARIABLE, why))?;
+            (SECRET_FILE_VARIABLE, path)
+        }
         None => return Ok(None),
     };
     let content = lines::read(&path).map_err(|error| {

@@ -1,6 +1,8 @@
 //! Finds the lines of a settings file that won't take effect as they are written.
 
-use super::reader::{line_ends, statements, Statement, LINE_ENDS};
+use std::collections::BTreeMap;
+
+use super::reader::{statements, Statement, LINE_ENDS};
 use crate::settings::as_written::{is_wrapped, trimmed};
 use crate::settings::sources::{all_variables, OTHER_VARIABLES};
 
@@ -35,6 +37,8 @@ impl Mistake {
 pub fn find(file: &str) -> Vec<Mistake> {
     let known = Vec::from_iter(all_variables().chain(BACKUP_VARIABLES.map(String::from)));
     let all = statements(file);
+    let with_value = all.iter().filter(|statement| statement.value.is_some());
+    let last: BTreeMap<_, _> = with_value.map(|it| (it.name, it)).collect();
     let mut found = Vec::new();
     for (at, statement) in all.iter().enumerate() {
         found.extend(cut_in_two(statement, all.get(at + 1), &known).or_else(|| {
@@ -45,7 +49,7 @@ pub fn find(file: &str) -> Vec<Mistake> {
                     if known.iter().any(|name| name == statement.name)
                         || OTHER_VARIABLES.contains(&statement.name) =>
                 {
-                    altered(statement, value, &all[at + 1..])
+                    altered(statement, value, all.get(at + 1), last[statement.name])
                 }
                 Some(_) => misnamed(statement, &known),
             }
@@ -153,8 +157,13 @@ fn misnamed(&Statement { line, name, .. }: &Statement, known: &[String]) -> Opti
     Some(Mistake::new(line, &problem))
 }
 
-/// Check a statement whose name is right.
-fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Mistake> {
+/// Check a statement whose name is right. `last` is the last one that sets this name.
+fn altered(
+    statement: &Statement,
+    value: &str,
+    next: Option<&Statement>,
+    last: &Statement,
+) -> Option<Mistake> {
     let &Statement {
         line, name, text, ..
     } = statement;
@@ -165,21 +174,14 @@ fn altered(statement: &Statement, value: &str, later: &[Statement]) -> Option<Mi
             "is ignored before systemd 254; remove the backslash above it",
         ));
     }
-    if value.is_empty()
-        && later
-            .first()
-            .is_some_and(|next| next.line == line + 1 && next.value.is_none())
-    {
+    if value.is_empty() && next.is_some_and(|next| next.line == line + 1 && next.value.is_none()) {
         return Some(Mistake::losing(
             line,
             name,
             "is empty; write its value on the same line",
         ));
     }
-    let last = later
-        .iter()
-        .rfind(|other| other.name == name && other.value.is_some());
-    let problem = if let Some(last) = last.filter(|last| last.assigned() != Some(value)) {
+    let problem = if last.assigned() != Some(value) {
         format!(
             "has no effect here, because line {} sets it again",
             last.line
@@ -210,26 +212,21 @@ fn swallowed(statement: &Statement, known: &[String]) -> Vec<Mistake> {
         "is not set, because it is part of the value in line {}",
         statement.line
     );
-    let found = statement
-        .text
-        .match_indices('=')
-        .skip(1)
-        .filter_map(|(at, _)| {
-            let before = &statement.text[..at];
-            let own_line = before
-                .rsplit(LINE_ENDS)
-                .next()
-                .filter(|line| !line.contains('#') && !line.starts_with(';'))?;
-            let name = known
-                .iter()
-                .find(|name| own_line.trim_end().ends_with(*name))?;
-            Some(Mistake::losing(
-                statement.line + line_ends(before),
-                name,
-                &problem,
-            ))
-        });
-    found.collect()
+    let mut found = Vec::new();
+    let text = statement.text.replace("\r\n", "\n");
+    for (line, own_line) in (statement.line..).zip(text.split(LINE_ENDS)) {
+        if own_line.starts_with(';') {
+            continue;
+        }
+        let before_comment = own_line.split('#').next().unwrap_or_default();
+        let own_signs = usize::from(line == statement.line);
+        for (at, _) in before_comment.match_indices('=').skip(own_signs) {
+            let before = own_line[..at].trim_end();
+            let name = known.iter().find(|name| before.ends_with(*name));
+            found.extend(name.map(|name| Mistake::losing(line, name, &problem)));
+        }
+    }
+    found
 }
 
 /// Return the variable that a name stands for, apart from its case, its punctuation, and its prefix
@@ -238,6 +235,7 @@ fn misspelled<'a>(name: &str, known: &'a [String]) -> Option<&'a str> {
     let written = letters(name);
     let typos = |variable: &str| match variable.strip_prefix(PREFIX) {
         Some(short) if letters(short) == written => 0,
+        _ if written.len() > variable.len() + TYPOS_MAX => usize::MAX,
         _ => strsim::osa_distance(&letters(variable), &written),
     };
     known

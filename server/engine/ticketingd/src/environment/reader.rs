@@ -70,7 +70,7 @@ pub fn statements(file: &str) -> Vec<Statement<'_>> {
     found
 }
 
-pub fn line_ends(text: &str) -> usize {
+fn line_ends(text: &str) -> usize {
     text.matches(LINE_ENDS).count() - text.matches("\r\n").count()
 }
 

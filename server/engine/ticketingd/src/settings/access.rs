@@ -2,6 +2,7 @@
 //! `spec/access-files.txt`. No message shows a line of the file, because it may be a secret file
 //! that was given by mistake.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use ticketing_node::dispatcher::Secret;
@@ -43,39 +44,36 @@ impl Access {
             return Ok(self);
         }
         // Refusals show the prefix to clients.
-        if let Some(rule) = self.rules.iter().find(|rule| {
-            self.secrets
-                .iter()
-                .any(|secret| secret.value == rule.prefix)
-        }) {
+        let values = values_of(&self.secrets);
+        let is_secret = |rule: &&Rule| values.contains(&rule.prefix[..]);
+        if let Some(rule) = self.rules.iter().find(is_secret) {
             return Err(format!(
                 "line {}: the prefix is a secret; is this the secret file?",
                 rule.line
             ));
         }
-        let mut prefixes = Vec::new();
+        let by_name = self.prefixes_by_name();
+        let mut by_value = BTreeMap::new();
         for secret in &self.secrets {
-            let twins = self
-                .secrets
-                .iter()
-                .filter(|twin| twin.value == secret.value);
-            let mut ruled =
-                twins.filter_map(|twin| Some((&twin.name, &self.rule_of(twin)?.prefix)));
-            let first = ruled.next();
-            if let Some(((one, _), (other, _))) =
-                first.and_then(|one| Some((one, ruled.find(|twin| twin.1 != one.1)?)))
-            {
-                let advice = "give each name a secret of its own";
+            let Some(&prefix) = by_name.get(secret.written_name.as_str()) else {
+                continue;
+            };
+            let (first_name, first_prefix) = *by_value
+                .entry(&secret.value)
+                .or_insert((&secret.name, prefix));
+            if first_prefix != prefix {
                 return Err(format!(
-                    "'{one}' and '{other}' are the same secret, but have different rules; {advice}"
+                    "'{first_name}' and '{}' are the same secret, but have different rules; give \
+                     each name a secret of its own",
+                    secret.name
                 ));
             }
-            prefixes.push(first.map(|(_, prefix)| prefix.clone()));
         }
-        self.secrets
-            .iter_mut()
-            .zip(prefixes)
-            .for_each(|(secret, prefix)| secret.prefix = prefix);
+        let prefix_of = |secret: &Secret| Some(by_value.get(&secret.value)?.1.to_vec());
+        let prefixes = Vec::from_iter(self.secrets.iter().map(prefix_of));
+        for (secret, prefix) in self.secrets.iter_mut().zip(prefixes) {
+            secret.prefix = prefix;
+        }
         Privilege::ALL.into_iter().try_for_each(|privilege| {
             self.check_apart(privilege, &self.privileged[privilege as usize])
         })?;
@@ -88,7 +86,8 @@ impl Access {
             .secrets
             .iter()
             .filter(|secret| secret.prefix.as_deref() != Some(&[]));
-        match restricted.find(|secret| privileged.iter().any(|other| other.value == secret.value)) {
+        let privileged = values_of(privileged);
+        match restricted.find(|secret| privileged.contains(&secret.value[..])) {
             Some(Secret { name, .. }) => Err(format!(
                 "the secret '{name}' is restricted, but would also open {} (--{}); use another \
                  secret for that",
@@ -125,9 +124,10 @@ impl Access {
         });
         match (&secrets, &found) {
             (Ok(_), Ok(found)) => self.clone_from(found),
-            (Ok(secrets), Err(_)) => self
-                .secrets
-                .retain(|old| secrets.iter().any(|new| new.value == old.value)),
+            (Ok(secrets), Err(_)) => {
+                let values = values_of(secrets);
+                self.secrets.retain(|old| values.contains(&old.value[..]));
+            }
             (Err(_), Ok(found)) => {
                 for (old, new) in self.secrets.iter_mut().zip(&found.secrets) {
                     old.prefix = old
@@ -149,10 +149,10 @@ impl Access {
     /// Return a message for each secret whose name has no rule.
     pub fn without_rule(&self) -> Vec<String> {
         let advice = "add a line with its name and a prefix, or with its name and * for all keys";
-        let unlisted = self
-            .secrets
-            .iter()
-            .filter(|secret| self.access_file.is_some() && self.rule_of(secret).is_none());
+        let ruled = self.prefixes_by_name();
+        let unlisted = self.secrets.iter().filter(|secret| {
+            self.access_file.is_some() && !ruled.contains_key(secret.written_name.as_str())
+        });
         unlisted
             .map(|secret| format!("the secret '{}' has no rule; {advice}", secret.name))
             .collect()
@@ -160,17 +160,11 @@ impl Access {
 
     /// Return a warning for each short secret, and for each rule that names no secret.
     pub fn warnings(&self) -> Vec<String> {
-        let unused = self.rules.iter().filter(|rule| {
-            self.secrets
-                .iter()
-                .all(|secret| secret.written_name != rule.name)
-        });
+        let names = BTreeSet::from_iter(self.secrets.iter().map(|secret| &secret.written_name));
+        let values = values_of(&self.secrets);
+        let unused = self.rules.iter().filter(|rule| !names.contains(&rule.name));
         let messages = unused.map(|rule| {
-            let is_secret = self
-                .secrets
-                .iter()
-                .any(|secret| secret.value == rule.name.as_bytes());
-            let name = if is_secret {
+            let name = if values.contains(rule.name.as_bytes()) {
                 "that name".into()
             } else {
                 format!("the name '{}'", rule.name)
@@ -186,11 +180,16 @@ impl Access {
             .collect()
     }
 
-    fn rule_of(&self, secret: &Secret) -> Option<&Rule> {
+    fn prefixes_by_name(&self) -> BTreeMap<&str, &[u8]> {
         self.rules
             .iter()
-            .find(|rule| rule.name == secret.written_name)
+            .map(|rule| (rule.name.as_str(), rule.prefix.as_slice()))
+            .collect()
     }
+}
+
+fn values_of(secrets: &[Secret]) -> BTreeSet<&[u8]> {
+    secrets.iter().map(|secret| &secret.value[..]).collect()
 }
 
 /// Return the prefix of the keys that both prefixes allow, if there are any.
@@ -210,13 +209,14 @@ pub fn read(path: &Path) -> Checked<Vec<Rule>> {
 
 fn parse(content: &[u8]) -> Parsed<Vec<Rule>> {
     let mut rules: Vec<Rule> = Vec::new();
+    let mut names = BTreeSet::new();
     for (line, text) in lines::split(content)? {
         let entry = text.trim_start_matches(BLANKS);
         if entry.is_empty() || entry.starts_with('#') {
             continue;
         }
         let (name, prefix) = parse_entry(entry).map_err(|why| format!("line {line}: {why}"))?;
-        if rules.iter().any(|rule| rule.name == name) {
+        if !names.insert(name.clone()) {
             return Err(format!(
                 "line {line}: an earlier line has the same name, but a secret has only one prefix"
             ));

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::path::Path;
 
+const PATH_BYTES_MAX: usize = 4_096;
+
 /// Return a text without the white space and byte order marks around it.
 pub fn trimmed(text: &str) -> &str {
     text.trim_matches(|letter: char| {
@@ -25,11 +27,12 @@ pub fn is_quoted(text: &str) -> bool {
 
 /// Whether a value has quotes or a comment, which a shell would drop but Docker passes on.
 pub fn is_wrapped(text: &str) -> bool {
+    let last_slash = text.rfind('/');
     let starts_comment = |(at, _)| {
         let before = &text[..at];
         let after = &text[at + 1..];
         before.ends_with(char::is_whitespace)
-            && (after.starts_with(char::is_whitespace) || !after.contains('/'))
+            && (after.starts_with(char::is_whitespace) || last_slash < Some(at))
     };
     is_quoted(text) || text.match_indices('#').any(starts_comment)
 }
@@ -39,6 +42,9 @@ pub fn is_wrapped(text: &str) -> bool {
 /// A name that exists is taken literally. So is the last name, which may be that of a new file,
 /// unless the whole path is `~` or `$NAME`.
 pub fn check_expanded(path: &str) -> Result<(), String> {
+    if path.len() > PATH_BYTES_MAX {
+        return Ok(()); // The system refuses it.
+    }
     let is_unexpanded = |word: &Range<usize>| match path[word.end..].find('/') {
         Some(slash) => Path::new(&path[..word.end + slash])
             .symlink_metadata()

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed, variable_name};
 use super::error::{wrong, Checked};
+use super::mix_ups;
 use super::table::{Kind, Setting, REFUSED, SETTINGS};
 use super::values::{self, Address};
 
@@ -151,6 +152,9 @@ impl Given {
             .remove(CLUSTER_SECRET_VARIABLE)
             .unwrap_or_default()
             .into_encoded_bytes();
+        for (name, secret) in self.secret_variables() {
+            mix_ups::check_secret(name, &String::from_utf8_lossy(secret))?;
+        }
         // For each service, Kubernetes sets NAME_SERVICE_HOST, and more that begin as these do.
         let of_kubernetes = Vec::from_iter(
             found
@@ -192,6 +196,7 @@ impl Given {
                     "{name} contains more lines of an env file; save the file with LF line endings"
                 ));
             }
+            mix_ups::check_file(name, text)?;
             if is_wrapped(text) {
                 return Err(wrong!(
                     "{name} contains quotes or a comment, which an env file may have passed on \
