@@ -84,6 +84,9 @@ class PythonNode(ClusterNode):
     def snapshot_stored(self, snapshot: Snapshot, now_ns: int) -> None:
         self._interpreter.snapshot_written(self, snapshot, True, now_ns)
 
+    def snapshot_not_stored(self, snapshot: Snapshot, now_ns: int) -> None:
+        self._interpreter.snapshot_written(self, snapshot, False, now_ns)
+
     def file_of(self, snapshot: Snapshot) -> bytes | None:
         return self._interpreter.file_of(snapshot)
 

@@ -37,6 +37,8 @@ BATCH_DELAY_NS = 4_000_000
 This limit allows several entries to be in flight at once on a slow network. The node checks it only
 when handling an event, so in the worst case, requests wait until the previous entry is committed.
 """
+_PAUSE_PART = 16
+"""The pause between rare TICK entries is this part of the time that the shortage has lasted."""
 
 
 class Proposed(NamedTuple):
@@ -125,6 +127,20 @@ class Proposals:
             # An idle log gets an entry every second, so that a restart prolongs no lease by much.
             due_ns = min(due_ns, self._applied_ns + SECOND)
         return max(now_ns, due_ns)
+
+    def rare_tick_at(self, wake_at: int, since_stamp: int, now_ns: int) -> int:
+        """Like `tick_at`, but for a log that has been short of disk space since `since_stamp`.
+
+        An entry takes a whole sector, so each one waits until more deadlines have passed.
+        """
+        raft = self._raft
+        if wake_at == NEVER or self._by_index:
+            return NEVER
+        last_stamp = raft.log.last_stamp
+        if wake_at > last_stamp:
+            pause_ns = max(SECOND, (last_stamp - since_stamp) // _PAUSE_PART)
+            wake_at = max(wake_at, last_stamp + pause_ns)
+        return now_ns + max(0, wake_at - raft.cluster_time(now_ns))
 
     def tick(self, now_ns: int) -> None:
         """Propose a TICK entry. Raft must be accepting proposals."""

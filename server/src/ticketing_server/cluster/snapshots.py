@@ -2,8 +2,8 @@
 
 If the lock table is small, the node copies it in-process, one chunk per event loop iteration.
 Otherwise, a separate process builds the snapshot by replaying the log on top of the previous
-snapshot. If that process fails, or is late and a copy is still quick, the node copies the table
-after all.
+snapshot. If that process fails, lacks the memory for a second table, or is late and a copy is still
+quick, the node copies the table after all.
 """
 
 from __future__ import annotations
@@ -65,6 +65,11 @@ class Snapshots:
         self.log_usage = LogUsage(policy, file_bytes, raft.log.last_index)
         self.retry_ns = NEVER
         """When to store the latest snapshot again, if storing it has failed."""
+        self.needs_smaller_table = False
+        """Whether the node has stopped keeping disk space for a snapshot that doesn't fit.
+
+        The log takes that space, but only to end leases. This lasts until a snapshot is stored.
+        """
         self._raft = raft
         self._replica = replica
         self._policy = policy
@@ -75,6 +80,8 @@ class Snapshots:
         self._counted_from = 0
         """The log's position when the last snapshot was begun."""
         self._file_bytes = file_bytes
+        self._begun_bytes_max = 0
+        """`_file_bytes_max` when the last snapshot was begun."""
         self._in_progress: _InProgress | None = None
         """The snapshot in progress, if any."""
         self._copy: _IncrementalCopy | None = None
@@ -112,12 +119,22 @@ class Snapshots:
 
     @property
     def reserved_bytes(self) -> int | None:
-        """The disk space that the next snapshot may need, or None if it would free nothing."""
-        if self._unstored is None and self._replica.index <= self._raft.log.base_index:
+        """The disk space to keep for the next snapshot, or None if the log may take it."""
+        frees_some = self._unstored is not None or self._replica.index > self._raft.log.base_index
+        if self.needs_smaller_table or not frees_some:
             return None
+        return max(self._file_bytes, self._file_bytes_max())
+
+    def _file_bytes_max(self) -> int:
+        """Return a generous estimate of the size of a snapshot that is begun now."""
         table = self._replica.table
         for_sets = (WAITING_SET_BYTES - COST_BYTES) * table.waiting_sets
-        return max(self._file_bytes, COST_BYTES * table.copy_cost() + for_sets)
+        return COST_BYTES * table.copy_cost() + for_sets
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the latest snapshot couldn't be stored, and waits for another attempt."""
+        return self.retry_ns != NEVER
 
     def file_is_bad(self, index: int) -> bool:
         """Replace the file of the snapshot at `index` from memory. Return False if that is done or
@@ -143,7 +160,7 @@ class Snapshots:
         self._replica = replica
         self._file_bytes = file_bytes
         self._in_progress = self._copy = self._unstored = None
-        self._is_file_bad = self._is_log_bad = False
+        self._is_file_bad = self._is_log_bad = self.needs_smaller_table = False
         self.retry_ns = NEVER
         self.log_usage.cover(self.log_usage.position, file_bytes)
         self._stagger_counters()
@@ -165,7 +182,7 @@ class Snapshots:
         Otherwise, return None.
         """
         if self._copy is None:
-            self._begin_if_due()
+            self._begin_if_due(now_ns)
         begun, copy = self._in_progress, self._copy
         if begun is None:
             if now_ns >= self.retry_ns and self._unstored is not None:
@@ -183,16 +200,23 @@ class Snapshots:
             self._compact(begun, copy.file)
         return None
 
-    def _begin_if_due(self) -> None:
+    def _begin_if_due(self, now_ns: int) -> None:
         policy = self._policy
         raft = self._raft
         replica = self._replica
         used_eighths = self.log_usage.used_eighths
         is_replaying = self._is_worker_busy or self._in_progress is not None
         is_unstored = self._unstored is not None
+        # If the table has shrunk, a new snapshot may fit where the last one doesn't.
+        has_shrunk = (
+            self.needs_smaller_table
+            and now_ns >= self.retry_ns
+            and self._file_bytes_max() < self._begun_bytes_max
+        )
+        frees_disk = self._is_disk_full and not is_unstored and replica.index > raft.log.base_index
         if self._bytes >= policy.bytes_max and (is_replaying or is_unstored):
             self._begin(is_copied=True)
-        elif self._is_disk_full and not is_unstored and replica.index > raft.log.base_index:
+        elif has_shrunk or frees_disk:
             # The node serves nobody, so a long copy does no harm.
             self._begin(is_copied=True)
         elif is_replaying:
@@ -208,11 +232,13 @@ class Snapshots:
         ):
             if replica.index <= (raft.snapshot.index if raft.snapshot is not None else 0):
                 return
-            is_copied = self._is_log_bad or self._can_copy(
-                _QUICK_COPY_FACTOR if used_eighths >= SNAPSHOT_LATE else 1
+            is_copied = (
+                self._is_log_bad
+                or replica.table.held_keys >= policy.replayed_keys_max
+                or self._can_copy(_QUICK_COPY_FACTOR if used_eighths >= SNAPSHOT_LATE else 1)
             )
             # Storing a snapshot deletes the log that a replay would read.
-            if is_copied or not is_unstored or self.retry_ns != NEVER:
+            if is_copied or not is_unstored or self.has_failed:
                 self._begin(is_copied=is_copied)
 
     def _has_grown(self) -> bool:
@@ -232,6 +258,7 @@ class Snapshots:
             self._replica.index, self._replica.checksum, self.log_usage.position
         )
         self._copy = _IncrementalCopy(self._raft, self._replica) if is_copied else None
+        self._begun_bytes_max = self._file_bytes_max()
         self._entries = 0
         self._bytes = 0
         self._counted_from = self.log_usage.position
@@ -275,6 +302,7 @@ class Snapshots:
         if is_stored:
             self.log_usage.cover(self._unstored.position, self._file_bytes)
             self._unstored = None
+            self.needs_smaller_table = False
         self.retry_ns = NEVER if is_stored else now_ns + _RETRY_NS
 
     def _trailing(self, index: int) -> int:
@@ -282,7 +310,7 @@ class Snapshots:
 
         These entries let slightly lagging followers catch up without a snapshot.
         """
-        if self._is_disk_full or self._is_log_bad:
+        if self._is_disk_full or self.needs_smaller_table or self._is_log_bad:
             return 0
         log, policy = self._raft.log, self._policy
         first = max(log.base_index, index - policy.trailing) + 1

@@ -28,6 +28,6 @@ def small_disk_warnings(path: Path, limits: Limits) -> list[str]:
         return []
     return [
         f"the disk has {available // _MIB} MiB for {path}, but the limits need at least"
-        f" {-(-least // _MIB)} MiB, and a table that outgrows its disk stops the server; add space,"
-        " or lower --max-waiters and --max-held-keys"
+        f" {-(-least // _MIB)} MiB, and a table that outgrows its disk costs all holders"
+        " their tickets; add space, or lower --max-waiters and --max-held-keys"
     ]

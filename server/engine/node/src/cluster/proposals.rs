@@ -137,6 +137,22 @@ impl Proposals {
         due_ns.clamp(now, NEVER)
     }
 
+    /// Like `tick_at`, but for a log that has been short of disk space since `since_stamp`. An
+    /// entry takes a whole sector, so each one waits until more deadlines have passed.
+    pub fn rare_tick_at(&self, raft: &Raft, mut wake_at: u64, since_stamp: u64, now: u64) -> u64 {
+        /// The pause between entries is this part of the time that the shortage has lasted.
+        const PAUSE_PART: u64 = 16;
+        if wake_at == NEVER || !self.in_flight.is_empty() {
+            return NEVER;
+        }
+        let last_stamp = raft.log.last_stamp();
+        if wake_at > last_stamp {
+            let pause_ns = SECOND.max(last_stamp.saturating_sub(since_stamp) / PAUSE_PART);
+            wake_at = wake_at.max(last_stamp + pause_ns);
+        }
+        (now + wake_at.saturating_sub(raft.cluster_time(now))).min(NEVER)
+    }
+
     /// Propose an empty entry, which only advances the table's clock.
     pub fn tick(&mut self, raft: &mut Raft, now: u64) {
         self.put(raft, Vec::new(), WORK_PER_TURN, now);

@@ -100,7 +100,7 @@ pub struct NodeState {
     /// Whether the disk is too full for more entries. The node still votes, but takes no entries,
     /// and leads only if it is the sole voter.
     pub is_full: bool,
-    /// Whether the process is shutting down, and so shouldn't campaign.
+    /// Whether this node shouldn't campaign, above all because it is shutting down.
     pub is_leaving: bool,
     /// Whether this node has lost synced data, or has run in two processes. It may have forgotten a
     /// vote, so it must never take part under its id again.

@@ -34,8 +34,8 @@ pub fn warning(path: &Path, limits: &Limits) -> Option<String> {
     (disk.f_blocks > 0 && available < least).then(|| {
         format!(
             "the disk has {} MiB for {}, but the limits need at least {} MiB, and a table that \
-             outgrows its disk stops the server; add space, or lower --max-waiters and \
-             --max-held-keys",
+             outgrows its disk costs all holders their tickets; add space, or lower \
+             --max-waiters and --max-held-keys",
             available / MIB,
             path.display(),
             least.div_ceil(MIB)

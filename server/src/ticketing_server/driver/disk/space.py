@@ -29,5 +29,6 @@ class Space:
         """See `Store.spare_bytes_max`."""
         if self.reserved_bytes is None:
             # A restarted node can't apply its log, and so replace it, until it takes new entries.
+            # Likewise, only new entries end the leases of a table whose snapshot doesn't fit.
             return DEFAULT_SIZES.first
         return self.left(_SEGMENT_PART * DEFAULT_SIZES.largest) // _SEGMENT_PART

@@ -5,6 +5,8 @@ Entries that arrive during a sync are written together in the next group.
 
 from __future__ import annotations
 
+import errno
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -71,9 +73,17 @@ class Writer:
     """
 
     def __init__(
-        self, store: Store, events: Events, is_gone: Callable[[], bool] = lambda: False
+        self,
+        store: Store,
+        events: Events,
+        is_gone: Callable[[], bool] = lambda: False,
+        free_bytes: Callable[[int], int] = lambda _: sys.maxsize,
     ) -> None:
-        """Start the thread. It calls `is_gone` before each write, and now and then if idle."""
+        """Start the thread. It calls `is_gone` before each write, and now and then if idle.
+
+        `free_bytes` is `RealDirectory.free_bytes`.
+        """
+        self._free_bytes = free_bytes
         self._is_gone = is_gone
         self._store = store
         self._events = events
@@ -116,6 +126,7 @@ class Writer:
         def stage() -> None:
             try:
                 self._check_log()
+                self._check_space(len(file))
                 with self._staging:
                     mark = self._store.stage_snapshot(snapshot, file)
             except Exception as error:
@@ -199,6 +210,11 @@ class Writer:
         if self._is_gone():
             raise LogGone
 
+    def _check_space(self, size: int) -> None:
+        """Refuse a snapshot that can't fit, so that its retries don't keep the disk busy."""
+        if self._free_bytes(size) < size:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
     def _fail(self, error: Exception) -> None:
         # While a directory is being deleted, any of its files may be the first to go missing.
         is_gone = isinstance(error, FileNotFoundError) or self._is_gone()
@@ -232,6 +248,7 @@ class Writer:
         if first.install is None:
             self._store.write(saves, None)
         else:
+            self._store.with_retries(partial(self._check_space, len(first.install)))
             with self._staging:
                 self._store.write(saves, first.install)
         self._call_back(self._events.synced, saves[-1].number, time.perf_counter() - begun)

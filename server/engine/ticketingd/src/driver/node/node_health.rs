@@ -58,6 +58,8 @@ pub struct NodeHealth {
     /// Until this time, writes may have waited for space or descriptors, which doesn't make the
     /// disk slow.
     short_until_ns: u64,
+    /// Whether the log got space while the node still refused all requests.
+    is_recovery_unlogged: bool,
     gone: Option<Gone>,
     log: Logger,
     network: NetworkHealth,
@@ -136,7 +138,7 @@ impl NodeHealth {
                 None => String::new(),
             };
             Some(format!("no leader is known{why}{disk}"))
-        } else if raft.is_full {
+        } else if raft.is_full || node.serving.mode.only_ends_leases {
             Some(node.serving.mode.full_cause.clone())
         } else if node.raft().saves.waited_ns(now) >= raft.timing.sync_dead_ns {
             Some(format!(
@@ -305,14 +307,20 @@ impl NodeHealth {
                 .into()
             }
         };
-        self.log.limited(now, level, "disk_full", &text, || {
-            vec![("full", Value::plain(shortage.is_some()))]
-        });
+        self.is_recovery_unlogged = shortage.is_none() && node.serving.mode.only_ends_leases;
+        if !self.is_recovery_unlogged {
+            self.log.limited(now, level, "disk_full", &text, || {
+                vec![("full", Value::plain(shortage.is_some()))]
+            });
+        }
         cause
     }
 
     /// Look at the node after a turn.
     pub fn check(&mut self, node: &Node, peers: Option<&Peers>, now: u64) {
+        if self.is_recovery_unlogged && !node.serving.mode.only_ends_leases {
+            self.full(node, None, now);
+        }
         self.check_disk(node, now);
         let due_ns = *self.check_at_ns.get_or_insert(now + SECOND);
         let Some(peers) = peers.filter(|_| now >= due_ns) else {

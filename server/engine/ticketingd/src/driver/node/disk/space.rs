@@ -1,5 +1,6 @@
 //! Keeps enough of the disk free for the snapshot that lets a node delete its log.
 
+use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use ticketing_node::storage::store::Sizes;
@@ -26,8 +27,7 @@ impl Space {
         }
     }
 
-    /// Set the disk space that the next snapshot may need, or None if a snapshot would free
-    /// nothing.
+    /// Set the disk space to keep for the next snapshot, or None if the log may take it.
     pub fn reserve(&self, bytes: Option<usize>) {
         self.reserved_bytes
             .store(bytes.unwrap_or(NO_RESERVATION), Relaxed);
@@ -48,10 +48,22 @@ impl Space {
         (self.free_bytes)(wanted.saturating_add(reserved)).saturating_sub(reserved)
     }
 
+    /// Refuse a snapshot that can't fit, so that its retries don't keep the disk busy.
+    pub fn check_snapshot(&self, bytes: usize) -> io::Result<()> {
+        if (self.free_bytes)(bytes) < bytes {
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "No space left on device",
+            ));
+        }
+        Ok(())
+    }
+
     /// Return the size in bytes of the largest segment that the store may create now.
     pub fn for_segment(&self) -> usize {
         match self.reserved_bytes() {
             // A restarted node can't apply its log, and so replace it, until it takes new entries.
+            // Likewise, only new entries end the leases of a table whose snapshot doesn't fit.
             None => Sizes::default().first,
             Some(_) => self.left_for(SEGMENT_PART * Sizes::default().largest) / SEGMENT_PART,
         }
