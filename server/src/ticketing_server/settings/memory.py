@@ -1,5 +1,8 @@
 """Derives limits from `--max-memory`, so that no client can make the server use more.
 
+Without that setting, the system's cap on memory lowers the limits on held keys and waiters. See "A
+memory cap lowers two limits" in docs/internals/reasons.md.
+
 The costs are those of `bench/soak/memory_costs.py`, with a margin for growing hash tables.
 """
 
@@ -10,6 +13,7 @@ from dataclasses import replace
 from importlib.util import find_spec
 from typing import NamedTuple
 
+from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings import memory_caps
 from ticketing_server.settings.memory_caps import Cap
@@ -42,6 +46,16 @@ _LOG_PART = 32
 _LOG_COPIES = 3.5
 """The log may reach 2.25 times its size in the server, and 1.25 times in the subprocess."""
 _BUFFER_PART = 8
+# Under a cap, the costs are those of a ticket or a waiter for one key of 128 bytes.
+_USUAL_PROCESS = 38 * MIB
+_USUAL_HELD_KEY = 576
+_USUAL_WAITER_IN_PYTHON = 900
+_USUAL_WAITER_COMPILED = 256
+_USUAL_IN_SNAPSHOTS = 950
+"""What a data directory adds to each, because copying a table makes several copies of the file."""
+_USUAL_LOG_COPIES = 2.25
+_USUAL_REPLAYED_KEY = 2_500
+"""A held key in both processes, while the subprocess makes a snapshot."""
 
 
 class Costs(NamedTuple):
@@ -95,10 +109,12 @@ def _uses_compiled_table(settings: Settings) -> bool:
 def with_max_memory(given: Given, settings: Settings, size: int | None) -> Settings:
     """Lower the limits that the user didn't set until they fit into `size` bytes.
 
-    Raise SettingsError if `size` is too small for any limits.
+    If `size` is None, use the system's cap. Raise SettingsError if `size` is too small for any
+    limits.
     """
     if size is None:
-        return settings
+        cap = memory_caps.lowest()
+        return settings if cap is None else _within_cap(given, settings, cap)
     counts_address_space = bool(memory_caps.of_process())
     costs = costs_of(settings, counts_address_space=counts_address_space)
     is_on_disk = settings.data_dir is not None
@@ -164,10 +180,60 @@ def _share(budget: int, costs: Costs, fields: list[str]) -> dict[str, int]:
         limit = min(budget * _WEIGHTS[field] // weights // costs.each[field], defaults[field])
         budget -= limit * costs.each[field]
         weights -= _WEIGHTS[field]
-        # Round down to two significant digits.
-        step = 10 ** max(len(str(limit)) - 2, 0)
-        limits[field] = max(limit // step * step, 1)
+        limits[field] = _rounded_down(limit)
     return limits
+
+
+def _rounded_down(limit: int) -> int:
+    """Return a limit of at least 1 with two significant digits, which is easier to read."""
+    step: int = 10 ** max(len(str(limit)) - 2, 0)
+    return max(limit // step * step, 1)
+
+
+def _within_cap(given: Given, settings: Settings, cap: Cap) -> Settings:
+    """Lower the limits on held keys and waiters that the user didn't set, and warn of that."""
+    third = _table_bytes(settings, cap) // 3
+    in_snapshots = 0 if settings.data_dir is None else _USUAL_IN_SNAPSHOTS
+    is_compiled = settings.cluster is None and _uses_compiled_table(settings)
+    waiter = _USUAL_WAITER_COMPILED if is_compiled else _USUAL_WAITER_IN_PYTHON
+    fitting = {
+        "max-held-keys": 2 * third // (_USUAL_HELD_KEY + in_snapshots),
+        "max-waiters": third // (waiter + in_snapshots),
+    }
+    lowered = {
+        name: _rounded_down(limit)
+        for name, limit in fitting.items()
+        if given.source(name) == "default" and limit < getattr(settings.limits, DERIVED[name])
+    }
+    if not lowered:
+        return settings
+    flags = " and ".join(f"--{name} to {limit}" for name, limit in lowered.items())
+    warning = f"{cap.source} allows only {show_size(cap.size)}, so the server lowers {flags}"
+    limits = replace(settings.limits, **{DERIVED[name]: limit for name, limit in lowered.items()})
+    return replace(settings, limits=limits, warnings=(*settings.warnings, warning))
+
+
+def _table_bytes(settings: Settings, cap: Cap) -> int:
+    """Return what a cap leaves for the lock table and its snapshots."""
+    base = _PROCESS if cap.is_address_space else _USUAL_PROCESS
+    if settings.admin_listen:
+        base += _GRPC + (_GRPC_STACKS if cap.is_address_space else 0)
+    if settings.data_dir is not None:
+        base += int(_USUAL_LOG_COPIES * cap.size / _LOG_PART)
+    return max(cap.size - base, cap.size // 4)
+
+
+def snapshot_policy(settings: Settings) -> SnapshotPolicy:
+    """Return a policy that keeps the log and the snapshots within the server's memory."""
+    if settings.memory is not None:
+        return SnapshotPolicy().within(settings.memory.log_bytes)
+    cap = memory_caps.lowest()
+    if cap is None:
+        return SnapshotPolicy()
+    # During a replay, the waiters may take three fifths.
+    for_keys = _table_bytes(settings, cap) * 2 // 5 - _USUAL_PROCESS
+    policy = SnapshotPolicy(replayed_keys_max=max(for_keys // _USUAL_REPLAYED_KEY, 0))
+    return policy.within(cap.size // _LOG_PART)
 
 
 def cap_warning(settings: Settings, caps: list[Cap]) -> str:

@@ -25,6 +25,11 @@ class Cap(NamedTuple):
     """Whether memory that is reserved but never used counts too."""
 
 
+def lowest() -> Cap | None:
+    """Return the lowest limit on this process's memory, if it has any."""
+    return min(of_container() + of_process(), default=None)
+
+
 def of_process() -> list[Cap]:
     """Return the resource limits on this process's memory."""
     kinds = {"ulimit -v": resource.RLIMIT_AS, "ulimit -d": resource.RLIMIT_DATA}

@@ -1,11 +1,14 @@
 //! Derives limits from `--max-memory`, by the same rule as `ticketing-server` but with this
 //! server's costs.
 
+mod within_cap;
+
 use ticketing_node::dispatcher::Limits;
 
 use super::error::{wrong, Checked};
 use super::sources::Given;
 use super::values::{show_size, GIB, MIB};
+use crate::driver::os::memory::allowed;
 
 const LEAST_BYTES: u64 = 128 * MIB;
 /// The process, its reused buffers, and the replies to one turn of `inspect` requests.
@@ -48,23 +51,28 @@ pub struct Budget {
     pub derived: Vec<(&'static str, u64)>,
     /// Without `--max-memory`, the most that clients can make the server use.
     worst_bytes: u64,
-    /// The warning about limits that were set too high.
-    conflict: Option<String>,
+    /// The warning about limits that were set too high, or that the system's cap has lowered.
+    warning: Option<String>,
+    /// See `SnapshotPolicy::replayed_keys_max`. Only the system's cap sets it.
+    pub replayed_keys_max: Option<usize>,
 }
 
 impl Budget {
-    /// Lower the limits that weren't set until they fit into `--max-memory`, if that is set.
+    /// Lower the limits that weren't set until they fit into `--max-memory`, or else into the
+    /// system's cap.
     pub fn apply(given: &Given, is_on_disk: bool, limits: &mut Limits) -> Checked<Self> {
-        let unsent_bytes = limits.connections * limits.unsent_bytes;
-        let mut claims = claims(given, is_on_disk, limits);
         let Some(max_bytes) = max_bytes(given)? else {
-            let worst_bytes =
-                BASE_BYTES + unsent_bytes + claims.iter().map(Claim::bytes).sum::<u64>();
-            return Ok(Budget {
-                worst_bytes,
-                ..Budget::default()
+            let mut budget = allowed().map_or_else(Budget::default, |cap| {
+                within_cap::lower(given, limits, cap, is_on_disk)
             });
+            budget.worst_bytes = BASE_BYTES + limits.connections * limits.unsent_bytes;
+            budget.worst_bytes += claims(given, is_on_disk, limits)
+                .iter()
+                .map(Claim::bytes)
+                .sum::<u64>();
+            return Ok(budget);
         };
+        let mut claims = claims(given, is_on_disk, limits);
         let buffered_bytes = (max_bytes - BASE_BYTES) / 8;
         let available = 7 * buffered_bytes;
         let set = || claims.iter().filter(|claim| claim.is_set);
@@ -118,8 +126,8 @@ impl Budget {
         Ok(Budget {
             max_bytes: Some(max_bytes),
             derived,
-            worst_bytes: 0,
-            conflict,
+            warning: conflict,
+            ..Budget::default()
         })
     }
 
@@ -145,7 +153,7 @@ impl Budget {
                 };
                 format!("{problem}, but {source} allows only {size}; {advice}")
             });
-        above.into_iter().chain(self.conflict.clone()).collect()
+        self.warning.clone().into_iter().chain(above).collect()
     }
 }
 
@@ -232,12 +240,13 @@ fn share(mut available: u64, mut claims: Vec<&Claim>) -> Vec<(&'static str, u64)
         let bytes = claim.bytes().min(available / weights * claim.weight);
         available -= bytes;
         weights -= claim.weight;
-        let limit = (bytes / claim.cost_bytes).max(1);
-        // Two significant digits are easier to read.
-        (
-            claim.name,
-            limit - limit % 10_u64.pow(limit.ilog10().saturating_sub(1)),
-        )
+        (claim.name, rounded_down(bytes / claim.cost_bytes))
     });
     limits.collect()
+}
+
+/// Return a limit of at least 1 with two significant digits, which is easier to read.
+fn rounded_down(limit: u64) -> u64 {
+    let limit = limit.max(1);
+    limit - limit % 10_u64.pow(limit.ilog10().saturating_sub(1))
 }

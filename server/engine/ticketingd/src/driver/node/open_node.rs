@@ -112,7 +112,10 @@ pub fn open_node(
     let node_id = store.identity.node_id;
     let node = succession.and_then(|succession| {
         let clients = cluster.map_or(&settings.listen[..1], |cluster| &cluster.clients);
-        let mut policy = SnapshotPolicy::default();
+        let mut policy = SnapshotPolicy {
+            replayed_keys_max: settings.memory.replayed_keys_max,
+            ..SnapshotPolicy::default()
+        };
         if cluster.is_none() {
             // No follower will ask for an entry that has been applied.
             policy.cached_bytes = 0;
