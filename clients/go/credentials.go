@@ -12,10 +12,8 @@ import (
 	"sync"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/secretfile"
+	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
-
-// tlsFileBytesMax keeps a path such as /dev/zero from filling the memory.
-const tlsFileBytesMax = 64 << 20
 
 // tlsFiles holds the paths of PEM files. Any of them may be empty.
 type tlsFiles struct {
@@ -70,7 +68,7 @@ func (c *credentials) readSecret() error {
 	if c.secretFile == "" {
 		return nil
 	}
-	content, err := c.read("secret file", c.secretFile, secretfile.BytesMax+1)
+	content, err := c.read("secret file", c.secretFile, wire.SecretFileBytesMax)
 	if err != nil {
 		return err
 	}
@@ -127,18 +125,20 @@ func (c *credentials) readCertificate() error {
 
 // pemFault explains why a file was refused, if the cause is the way in which it was saved.
 func pemFault(content []byte) error {
-	if bytes.Contains(content, []byte("B\x00E\x00G\x00I\x00N")) {
-		return errors.New("it is saved as UTF-16; save it as UTF-8")
-	}
 	if regexp.MustCompile(`(?m)^[ \t]+-----(BEGIN|END) `).Match(content) {
 		return errors.New("it is indented; remove the white space before each line")
 	}
 	return nil
 }
 
+// readPEM returns a file's content, of which no block is skipped because of its encoding.
 func (c *credentials) readPEM(purpose, path string) ([]byte, error) {
-	content, err := c.read(purpose, path, tlsFileBytesMax)
-	return bytes.TrimPrefix(content, []byte(byteOrderMark)), err
+	content, err := c.read(purpose, path, wire.TlsFileBytesMax)
+	if bytes.Contains(content, []byte{0}) {
+		return nil, unusable(purpose, path, errors.New("it contains NUL; save the file as UTF-8 in PEM format"))
+	}
+	// If files were joined, each may have brought a mark.
+	return bytes.ReplaceAll(content, []byte(byteOrderMark), []byte("\n")), err
 }
 
 func (c *credentials) read(purpose, path string, bytesMax int64) ([]byte, error) {

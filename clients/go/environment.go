@@ -3,6 +3,7 @@ package ticketing
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -39,7 +40,10 @@ func readSettingFile(purpose, path string, bytesMax int64) ([]byte, error) {
 		return nil, unusable(purpose, path, err)
 	}
 	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, bytesMax))
+	content, err := io.ReadAll(io.LimitReader(file, bytesMax+1))
+	if err == nil && int64(len(content)) > bytesMax {
+		err = fmt.Errorf("it is larger than %d MiB", bytesMax>>20)
+	}
 	if err != nil {
 		return nil, unusable(purpose, path, err)
 	}

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-enum { FILE_BYTES_MAX = 1 << 20, NAME_BYTES_MAX = 32, LONG_BYTES = 16 };
+enum { FILE_BYTES_MAX = TICKETING_SECRET_FILE_BYTES_MAX, NAME_BYTES_MAX = 32, LONG_BYTES = 16 };
 
 #define EXACT_HINT ". To use a secret exactly as it is written, write `NAME:exact SECRET`"
 
@@ -27,27 +27,15 @@ static bool follows(const char *text, const char *at, const char *end)
     return (size_t)(at - text) >= size && strncasecmp(at - size, end, size) == 0;
 }
 
-static bool is_surrogate(uint32_t point) { return point >= 0xD800 && point <= 0xDFFF; }
-
-/* Converts UTF-16 that starts with a BOM. Returns the end of the output, or NULL if it is invalid. */
-static char *from_utf16(const uint8_t *data, size_t size, char *to)
+static bool is_utf8(const char *text, const char *end)
 {
-    int high = data[0] == 0xFF;
-    for (size_t at = 2; at + 1 < size; at += 2) {
-        uint32_t point = (uint32_t)data[at + high] << 8 | data[at + !high];
-        if (is_surrogate(point)) {
-            at += 2;
-            uint32_t low = at + 1 < size ? (uint32_t)data[at + high] << 8 | data[at + !high] : 0;
-            if (point >= 0xDC00 || low < 0xDC00 || low > 0xDFFF)
-                return NULL;
-            point = 0x10000 + ((point - 0xD800) << 10) + (low - 0xDC00);
-        }
-        int more = (point >= 0x80) + (point >= 0x800) + (point >= 0x10000);
-        *to++ = (char)((more ? 0xFF80 >> more : 0) | point >> 6 * more);
-        while (more-- > 0)
-            *to++ = (char)(0x80 | (point >> 6 * more & 0x3F));
+    while (text < end) {
+        if (*text == '\0')
+            text++;
+        else if (tk_next_character(&text, (size_t)(end - text)) == 0)
+            return false;
     }
-    return size % 2 ? NULL : to;
+    return true;
 }
 
 static bool is_invisible(uint32_t point)
@@ -83,12 +71,8 @@ static const char *ambiguity(const char *text, const char *space, bool is_alone)
     bool has_invisible = false;
     if (*text == '#' && !is_alone)
         return "hash: it could be a comment or a secret; for a comment, put a space after the #" EXACT_HINT;
-    for (const char *at = text; *at;) {
-        uint32_t point = tk_next_character(&at, SIZE_MAX);
-        if (point == 0)
-            return "utf-8: it is not valid UTF-8; save the file as UTF-8" EXACT_HINT;
-        has_invisible |= is_invisible(point);
-    }
+    for (const char *at = text; *at;)
+        has_invisible |= is_invisible(tk_next_character(&at, SIZE_MAX));
     if (strchr(text, '\t'))
         return "tab: it contains a tab; put one space between the name and the secret" EXACT_HINT;
     if (has_invisible)
@@ -139,18 +123,20 @@ static bool is_skipped(const char *line)
 /* Cuts the text, which has a NUL at `end`, into lines. Returns how many of them are entries. */
 static size_t find_entries(char *text, const char *end, struct entry **entries, struct tk_refusal *refusal)
 {
-    size_t count = 0;
+    size_t count = 0, room = 0;
     for (int line = 1; text < end; line++) {
         char *line_end = text + strcspn(text, "\r\n");
         if (line_end < end && *line_end == '\0') {
-            *refusal = (struct tk_refusal){
-                line, "nul: a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8"};
+            *refusal = (struct tk_refusal){line, "nul: a secret must not contain NUL; save the file as UTF-8"};
             return 0;
         }
         size_t ending = starts_with(line_end, "\r\n") ? 2 : 1;
         *line_end = '\0';
         if (!is_skipped(text)) {
-            *entries = tk_reallocate(*entries, (count + 1) * sizeof **entries);
+            if (count == room) {
+                room = 2 * room + 1;
+                *entries = tk_reallocate(*entries, room * sizeof **entries);
+            }
             (*entries)[count++] = (struct entry){.line = line, .text = text + strspn(text, " ")};
         }
         text = line_end + ending;
@@ -159,35 +145,50 @@ static size_t find_entries(char *text, const char *end, struct entry **entries, 
     return count;
 }
 
+static int by_name_and_line(const void *first, const void *second)
+{
+    const struct entry *one = first, *other = second;
+    int order = strcmp(one->name, other->name);
+    return order ? order : one->line - other->line;
+}
+
+/* Returns the first line that repeats a name, or 0. Sorts the entries. */
+static int repeating_line(struct entry *entries, size_t count)
+{
+    int line = 0;
+    qsort(entries, count, sizeof *entries, by_name_and_line);
+    for (size_t i = 1; i < count; i++)
+        if (strcmp(entries[i - 1].name, entries[i].name) == 0 && (line == 0 || entries[i].line < line))
+            line = entries[i].line;
+    return line;
+}
+
+/* There must be at least one entry. */
 static char *first_secret(struct entry *entries, size_t count, struct tk_refusal *refusal)
 {
-    for (size_t i = 0; i < count; i++) {
-        const char *cause = parse_entry(&entries[i], count == 1);
-        for (size_t j = 0; j < i && cause == NULL; j++)
-            if (strcmp(entries[j].name, entries[i].name) == 0)
-                cause = "twice: an earlier line has the same name (a secret without one is called `default`)";
-        if (cause) {
-            *refusal = (struct tk_refusal){entries[i].line, cause};
-            return NULL;
-        }
-    }
-    return count ? tk_copy_text(entries[0].secret) : NULL;
+    const char *cause = NULL;
+    size_t valid = 0;
+    while (valid < count && (cause = parse_entry(&entries[valid], count == 1)) == NULL)
+        valid++;
+    const char *secret = entries[0].secret;
+    int line = repeating_line(entries, valid);
+    if (line)
+        *refusal = (struct tk_refusal){
+            line, "twice: an earlier line has the same name (a secret without one is called `default`)"};
+    else if (cause)
+        *refusal = (struct tk_refusal){entries[valid].line, cause};
+    return line || cause ? NULL : tk_copy_text(secret);
 }
 
 char *tk_parse_secret_file(const uint8_t *data, size_t size, struct tk_refusal *refusal)
 {
-    char *text = tk_allocate(2 * size + 1), *end, *secret = NULL;
+    char *text = memcpy(tk_allocate(size + 1), data, size), *secret = NULL;
     struct entry *entries = NULL;
-    if (size >= 2 && (memcmp(data, "\xFF\xFE", 2) == 0 || memcmp(data, "\xFE\xFF", 2) == 0)) {
-        end = from_utf16(data, size, text);
-    } else {
-        size_t mark = size >= 3 && memcmp(data, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
-        end = (char *)memcpy(text, data + mark, size - mark) + (size - mark);
-    }
-    *refusal = (struct tk_refusal){0, "utf-16: it starts like UTF-16, but is not valid UTF-16; save it as UTF-8"};
-    if (end) {
-        size_t count = find_entries(text, end, &entries, refusal);
-        secret = first_secret(entries, count, refusal);
+    *refusal = (struct tk_refusal){0, "utf-8: it is not valid UTF-8; save the file as UTF-8"};
+    if (is_utf8(text, text + size)) {
+        size_t mark = starts_with(text, "\xEF\xBB\xBF") ? 3 : 0;
+        size_t count = find_entries(text + mark, text + size, &entries, refusal);
+        secret = count ? first_secret(entries, count, refusal) : NULL;
     }
     free(entries);
     free(text);

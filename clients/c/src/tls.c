@@ -48,15 +48,13 @@ void tk_tls_free(struct tk_tls *tls) { (void)tls; }
 
 #else
 
-#include "files.h"
+#include "pem.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 struct tk_tls_context {
     SSL_CTX *context;    /* has the last good certificate and key */
@@ -122,66 +120,15 @@ static int no_password(char *password, int size, int is_for_writing, void *data)
     return -1;
 }
 
-/* Explains why OpenSSL refused a file, if the cause is the way in which it was saved. */
-static const char *pem_fault(const char *path)
-{
-    enum { SEARCHED_BYTES = 1 << 16 };
-    static const char wide[] = "B\0E\0G\0I\0N";
-    FILE *file = tk_is_special_file(path) ? NULL : fopen(path, "rbe");
-    if (file == NULL)
-        return NULL;
-    char *text = tk_allocate(SEARCHED_BYTES + sizeof wide); /* The zeros at its end stop each comparison. */
-    size_t size = fread(text, 1, SEARCHED_BYTES, file);
-    fclose(file);
-    const char *fault = NULL;
-    for (size_t at = 0; at < size && fault == NULL; at++) {
-        size_t indent = at == 0 || text[at - 1] == '\n' ? strspn(text + at, " \t") : 0;
-        if (memcmp(text + at, wide, sizeof wide - 1) == 0)
-            fault = "it is saved as UTF-16; save it as UTF-8";
-        else if (indent > 0 && strncmp(text + at + indent, "-----", 5) == 0)
-            fault = "it is indented; remove the white space before each line";
-    }
-    OPENSSL_cleanse(text, size); /* The file may hold a private key. */
-    free(text);
-    return fault;
-}
-
-static bool cannot_use(const char *what, const char *path, ticketing_error *error)
-{
-    const char *fault = pem_fault(path), *reason = fault ? fault : ERR_reason_error_string(ERR_peek_error());
-    ERR_clear_error();
-    int number = access(path, R_OK) == 0 ? 0 : errno;
-    *error =
-        tk_error(TICKETING_INVALID_ARGUMENT, "the %s file '%s' can't be %s: %s", what, path, number ? "read" : "used",
-                 number   ? tk_system_text(number).text
-                 : reason ? reason
-                          : "unknown error");
-    error->system_error = number;
-    tk_hint_at_home(path, error);
-    return false;
-}
-
-static bool is_still_regular(const char *what, const struct tk_file *file, ticketing_error *error)
-{
-    if (!file->is_regular || !tk_is_special_file(file->path))
-        return true;
-    *error = tk_error(TICKETING_INVALID_ARGUMENT, "the %s file '%s' can't be read: it is no longer a regular file",
-                      what, file->path);
-    return false;
-}
-
 /* On failure, the context keeps what it had read before. */
 static bool read_trusted(struct tk_tls_context *context, ticketing_error *error)
 {
-    if (!is_still_regular("CA", &context->ca, error))
-        return false;
     X509_STORE *trusted = X509_STORE_new();
-    ERR_clear_error();
     if (context->ca.path == NULL) {
         X509_STORE_set_default_paths(trusted); /* If this fails, no certificate is trusted. */
-    } else if (X509_STORE_load_locations(trusted, context->ca.path, NULL) != 1) {
+    } else if (!tk_load_authorities(trusted, &context->ca, error)) {
         X509_STORE_free(trusted);
-        return cannot_use("CA", context->ca.path, error);
+        return false;
     }
     X509_STORE *old = context->trusted;
     context->trusted = trusted;
@@ -191,17 +138,9 @@ static bool read_trusted(struct tk_tls_context *context, ticketing_error *error)
 
 static bool load_certificate(SSL_CTX *loaded, const struct tk_tls_context *context, ticketing_error *error)
 {
-    const char *cert = context->cert.path, *key = context->key.path;
-    if (!is_still_regular("client certificate", &context->cert, error) ||
-        !is_still_regular("client key", &context->key, error))
-        return false;
-    ERR_clear_error();
-    if (SSL_CTX_use_certificate_chain_file(loaded, cert) != 1)
-        return cannot_use("client certificate", cert, error);
-    int used = context->context && !context->key.is_regular
-                   ? SSL_CTX_use_PrivateKey(loaded, SSL_CTX_get0_privatekey(context->context))
-                   : SSL_CTX_use_PrivateKey_file(loaded, key, SSL_FILETYPE_PEM);
-    return (used == 1 && SSL_CTX_check_private_key(loaded) == 1) || cannot_use("client key", key, error);
+    /* A pipe gave its key only once. */
+    EVP_PKEY *known = context->context && !context->key.is_regular ? SSL_CTX_get0_privatekey(context->context) : NULL;
+    return tk_load_chain(loaded, &context->cert, error) && tk_load_key(loaded, &context->key, known, error);
 }
 
 /* Reads the certificate and its key, if there is one. On failure, the context keeps the pair that it had. */

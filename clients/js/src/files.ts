@@ -1,7 +1,39 @@
-/** Tells files that can be read again from pipes and devices, which may block or be used up. */
+/** Reads the files that settings name. Pipes and devices may block, be used up or never end. */
 
-import { statSync } from "node:fs";
+import { closeSync, openSync, readSync, statSync } from "node:fs";
 import { InvalidArgumentError } from "./errors.js";
+
+const CHUNK_BYTES = 2 ** 16;
+
+/** Returns a file's content. Throws InvalidArgumentError if it can't be read or is too large. */
+export function readFile(where: string, path: string, bytesMax: number): Buffer {
+  let content: Buffer;
+  try {
+    content = readStart(path, bytesMax + 1);
+  } catch (cause) {
+    throw unreadable(where, path, cause);
+  }
+  if (content.length > bytesMax) {
+    throw new InvalidArgumentError(`${where} is larger than ${bytesMax / 2 ** 20} MiB`);
+  }
+  return content;
+}
+
+/** Reads until the file ends, or at least `enough` bytes are read. */
+function readStart(path: string, enough: number): Buffer {
+  const file = openSync(path, "r");
+  try {
+    const chunk = Buffer.alloc(CHUNK_BYTES);
+    const parts: Buffer[] = [];
+    for (let size = 0, got = 1; got > 0 && size < enough; size += got) {
+      got = readSync(file, chunk, 0, chunk.length, null);
+      parts.push(Buffer.from(chunk.subarray(0, got)));
+    }
+    return Buffer.concat(parts);
+  } finally {
+    closeSync(file);
+  }
+}
 
 /** Whether something other than a regular file is at this path. */
 export function isSpecial(path: string): boolean {
@@ -18,7 +50,7 @@ export function checkStillFile(where: string, path: string): void {
 }
 
 /** Returns the error for a file that can't be read. It points out a `~` or `$HOME` in the path. */
-export function unreadable(where: string, path: string, cause: unknown): InvalidArgumentError {
+function unreadable(where: string, path: string, cause: unknown): InvalidArgumentError {
   const { code, message } = cause as NodeJS.ErrnoException;
   const found = code === "ENOENT" && /(?:^|[/\\])(~|\$HOME|\$\{HOME\})([/\\].*|$)/.exec(path);
   // Deno throws on reading a variable that the program has no permission for.

@@ -1,26 +1,22 @@
 /** Reads the first secret of a secret file. `spec/secret-files.txt` defines the format. */
 
 import { isUtf8 } from "node:buffer";
-import { closeSync, openSync, readSync } from "node:fs";
 import { shown } from "./core/arguments.js";
 import { InvalidArgumentError } from "./errors.js";
-import { checkStillFile, unreadable } from "./files.js";
-import { SECRET_BYTES_MAX } from "./wire/constants_gen.js";
+import { checkStillFile, readFile } from "./files.js";
+import { SECRET_BYTES_MAX, SECRET_FILE_BYTES_MAX } from "./wire/constants_gen.js";
 
-const FILE_BYTES_MAX = 2 ** 20;
 const LONG_BYTES = 16;
 const EXACT = ":exact";
 const EXACT_HINT = ". To use a secret exactly as it is written, write `NAME:exact SECRET`";
-const SKIPPED = /^[ \t]*(#*|#.*[ \t].*)$/;
+const SKIPPED = /^[ \t]*(#*|#.*[ \t].*)$/s;
 const INVISIBLE = /[\p{Cc}\xa0\xad\u1680\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\ufeff]/u;
 const QUOTED = /^(["'`]).*\1$/;
 
 /** Why a file is refused, by the words that the spec uses. */
 export const CAUSES = {
-  size: "it is larger than 1 MiB",
-  "utf-16": "it starts like UTF-16, but is not valid UTF-16; save it as UTF-8",
   empty: "it contains no secret",
-  nul: "a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8",
+  nul: "a secret must not contain NUL; save the file as UTF-8",
   hash: "it could be a comment or a secret; for a comment, put a space after the #",
   "utf-8": "it is not valid UTF-8; save the file as UTF-8",
   tab: "it contains a tab; put one space between the name and the secret",
@@ -40,19 +36,13 @@ type Cause = keyof typeof CAUSES;
 /** Returns the file's first secret. An error names the file, but shows nothing from it. */
 export function readSecretFile(path: string): Uint8Array {
   const where = `TICKETING_SECRET_FILE ${shown(path)}`;
-  let data: Buffer;
-  try {
-    data = readStart(path);
-  } catch (cause) {
-    throw unreadable(where, path, cause);
-  }
+  const data = readFile(where, path, SECRET_FILE_BYTES_MAX);
   const refuse = (line: number, cause: Cause, hint = ""): never => {
     const at = line > 0 ? `, line ${line}` : "";
     throw new InvalidArgumentError(`${where}${at}: ${CAUSES[cause]}${hint}`);
   };
-  if (data.length > FILE_BYTES_MAX) refuse(0, "size");
-  // Each character of these strings is one byte.
-  const lines = (asUtf8(data) ?? refuse(0, "utf-16")).toString("latin1").split(/\r\n|\r|\n/);
+  if (!isUtf8(data)) refuse(0, "utf-8");
+  const lines = new TextDecoder().decode(data).split(/\r\n|\r|\n/);
   const entries = lines.flatMap((text, at) => {
     if (text.includes("\0")) refuse(at + 1, "nul");
     return SKIPPED.test(text) ? [] : [{ line: at + 1, entry: text.replace(/^ +/, "") }];
@@ -67,14 +57,15 @@ export function readSecretFile(path: string): Uint8Array {
     const doubt = isExact ? undefined : ambiguity(entry, secret, entries.length === 1);
     if (doubt !== undefined) refuse(line, doubt, EXACT_HINT);
     if (!/^[\w.-]{1,32}$/.test(name)) refuse(line, "name");
-    if (secret.length < 1 || secret.length > SECRET_BYTES_MAX) refuse(line, "length");
-    const mayBeNote = secret.length < LONG_BYTES || secret.includes(" ");
+    const bytes = Buffer.byteLength(secret);
+    if (bytes < 1 || bytes > SECRET_BYTES_MAX) refuse(line, "length");
+    const mayBeNote = bytes < LONG_BYTES || secret.includes(" ");
     if (!isExact && name.length >= LONG_BYTES && mayBeNote) refuse(line, "order", EXACT_HINT);
     if (found.has(name)) refuse(line, "twice");
     found.set(name, secret);
   }
   const [first] = found.values();
-  return Buffer.from(first ?? refuse(0, "empty"), "latin1");
+  return Buffer.from(first ?? refuse(0, "empty"));
 }
 
 /** Like `readSecretFile`, but never waits for a pipe that has taken the file's place. */
@@ -83,41 +74,15 @@ export function readSecretAgain(path: string): Uint8Array {
   return readSecretFile(path);
 }
 
-/** Reads one byte more than a secret file may have, because the path may name an endless device. */
-function readStart(path: string): Buffer {
-  const data = Buffer.alloc(FILE_BYTES_MAX + 1);
-  const file = openSync(path, "r");
-  try {
-    let size = 0;
-    for (let got = 1; got > 0 && size < data.length; size += got) {
-      got = readSync(file, data, size, data.length - size, null);
-    }
-    return data.subarray(0, size);
-  } finally {
-    closeSync(file);
-  }
-}
-
-/** Drops a BOM and converts UTF-16. Returns undefined if the UTF-16 is invalid. */
-function asUtf8(data: Buffer): Buffer | undefined {
-  const start = data.toString("hex", 0, 3);
-  if (!/^(fffe|feff)/.test(start)) return data.subarray(start === "efbbbf" ? 3 : 0);
-  if (data.length % 2 === 1) return undefined;
-  const text = (data[0] === 0xfe ? data.swap16() : data).toString("utf16le", 2);
-  return text.isWellFormed() ? Buffer.from(text) : undefined;
-}
-
 /** Returns the reason why an entry could mean two secrets, if there is one. */
 function ambiguity(entry: string, secret: string, isAlone: boolean): Cause | undefined {
-  const bytes = Buffer.from(entry, "latin1");
   if (entry.startsWith("#") && !isAlone) return "hash";
-  if (!isUtf8(bytes)) return "utf-8";
   if (entry.includes("\t")) return "tab";
-  if (INVISIBLE.test(bytes.toString())) return "invisible";
+  if (INVISIBLE.test(entry)) return "invisible";
   if (entry.endsWith(" ") || secret.startsWith(" ")) return "space";
   if (/ (#|\/\/ |; )/.test(entry)) return "comment";
   if (/^(export |[^ ]* = |TICKETING_[^ =]*=)/.test(entry)) return "assignment";
   if (/^[^=]*(secret|token)=/i.test(entry)) return "assignment";
-  const isQuoted = QUOTED.test(entry) || QUOTED.test(secret) || /^\xe2\x80[\x98-\x9f]/.test(secret);
+  const isQuoted = QUOTED.test(entry) || QUOTED.test(secret) || /^[\u2018-\u201f]/.test(secret);
   return isQuoted ? "quotes" : undefined;
 }

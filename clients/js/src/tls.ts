@@ -1,17 +1,17 @@
 /** Makes the TLS context from its files, and keeps the last good one if they break. */
 
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { shown } from "./core/arguments.js";
 import { InvalidArgumentError } from "./errors.js";
-import { checkStillFile, isSpecial, unreadable } from "./files.js";
+import { checkStillFile, isSpecial, readFile } from "./files.js";
+import { TLS_FILE_BYTES_MAX } from "./wire/constants_gen.js";
 
 /** The absolute paths of the files that are set. */
 export type TlsPaths = Record<"caFile" | "certFile" | "keyFile", string | undefined>;
 
 /** The content of each file, by its path. */
-type Contents = Map<string | undefined, Buffer>;
+type Contents = Map<string | undefined, string>;
 
 /** The CA, certificate and key files, and the context that was last made from them. */
 export class TlsFiles {
@@ -46,7 +46,7 @@ export class TlsFiles {
       try {
         checkStillFile(where, path);
         const content = read(where, path);
-        isChanged ||= !contents.get(path)?.equals(content);
+        isChanged ||= contents.get(path) !== content;
         contents.set(path, content);
       } catch (error) {
         failure ??= error;
@@ -61,9 +61,9 @@ export class TlsFiles {
 
   #newContext(contents: Contents, isRenewal: boolean): SecureContext {
     const { paths, passphrase } = this;
-    const ca = plainPem(contents.get(paths.caFile), "CERTIFICATE");
-    const cert = plainPem(contents.get(paths.certFile), "CERTIFICATE");
-    const key = plainPem(contents.get(paths.keyFile ?? paths.certFile), "PRIVATE KEY");
+    const ca = unindented(contents.get(paths.caFile), "CERTIFICATE");
+    const cert = unindented(contents.get(paths.certFile), "CERTIFICATE");
+    const key = unindented(contents.get(paths.keyFile ?? paths.certFile), "PRIVATE KEY");
     try {
       // Node accepts a CA file without a certificate, and a key of another type than the
       // certificate's. Neither may replace a context that works.
@@ -83,23 +83,22 @@ export class TlsFiles {
 }
 
 /**
- * Undoes indentation and UTF-16, unless OpenSSL can already read a block with this label. Node
- * would accept such a CA file without an error, and then trust no server.
+ * Undoes indentation, unless OpenSSL can already read a block with this label. Node would accept
+ * such a CA file without an error, and then trust no server.
  */
-function plainPem(content: Buffer | undefined, label: string): Buffer | undefined {
-  const text = content?.toString("latin1");
-  if (text === undefined || new RegExp(`^-----END .*${label}-----`, "m").test(text)) return content;
-  // PEM is ASCII, so UTF-16 only adds a byte order mark and a NUL for each character.
-  const narrow = text.replace(/^(\xff\xfe|\xfe\xff|\xef\xbb\xbf)/, "").replaceAll("\0", "");
-  return narrow.includes("-----BEGIN ")
-    ? Buffer.from(narrow.replace(/^[ \t]+/gm, ""), "latin1")
-    : content;
+function unindented(text: string | undefined, label: string): Buffer | undefined {
+  if (text === undefined) return undefined;
+  const isReadable = new RegExp(`^-----END .*${label}-----`, "m").test(text);
+  // Node takes an empty string as no file, and would trust its own authorities instead.
+  return Buffer.from(isReadable ? text : text.replace(/^[ \t]+/gm, ""));
 }
 
-function read(where: string, path: string): Buffer {
-  try {
-    return readFileSync(path);
-  } catch (cause) {
-    throw unreadable(where, path, cause);
+/** Returns a file's text, of which OpenSSL skips no block because of its encoding. */
+function read(where: string, path: string): string {
+  const text = readFile(where, path, TLS_FILE_BYTES_MAX).toString();
+  if (text.includes("\0")) {
+    throw new InvalidArgumentError(`${where} contains NUL; save the file as UTF-8 in PEM format`);
   }
+  // If files were joined, each may have brought a byte order mark.
+  return text.replaceAll("\ufeff", "\n");
 }

@@ -5,8 +5,6 @@ use crate::options::variable;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
-const FILE_BYTES_MAX: u64 = 1 << 20;
-
 /// A file and its content.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct File {
@@ -15,16 +13,18 @@ pub(crate) struct File {
     path: PathBuf,
     /// A pipe or a device can be read only once.
     is_regular: bool,
+    bytes_max: usize,
     pub(crate) content: Vec<u8>,
 }
 
 impl File {
-    pub(crate) fn read(what: &'static str, path: &Path) -> Result<Self> {
+    pub(crate) fn read(what: &'static str, path: &Path, bytes_max: usize) -> Result<Self> {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.into()); // The program may change its directory.
         let mut file = Self {
             what,
             is_regular: path.is_file(),
             path,
+            bytes_max,
             content: Vec::new(),
         };
         file.content = file.load()?;
@@ -47,11 +47,15 @@ impl File {
 
     fn load(&self) -> Result<Vec<u8>> {
         let mut content = Vec::new();
-        match std::fs::File::open(&self.path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content))
-        {
-            Ok(size) if size as u64 <= FILE_BYTES_MAX => Ok(content),
-            Ok(_) => Err(Error::invalid(format!("{self} is larger than 1 MiB"))),
+        match std::fs::File::open(&self.path).and_then(|file| {
+            file.take(self.bytes_max as u64 + 1)
+                .read_to_end(&mut content)
+        }) {
+            Ok(size) if size <= self.bytes_max => Ok(content),
+            Ok(_) => Err(Error::invalid(format!(
+                "{self} is larger than {} MiB",
+                self.bytes_max >> 20
+            ))),
             Err(error) => {
                 let hint =
                     unexpanded_hint(&self.path).filter(|_| error.kind() == ErrorKind::NotFound);
@@ -157,7 +161,10 @@ mod tests {
         write(0, b"a");
         write(1, b"b");
         let mut files = LastGood::new(
-            vec![File::read("a", &paths[0])?, File::read("b", &paths[1])?],
+            vec![
+                File::read("a", &paths[0], 1)?,
+                File::read("b", &paths[1], 1)?,
+            ],
             joined,
         )?;
         let mut expect = |content: &str, fault: Option<&str>| {
@@ -200,7 +207,7 @@ mod tests {
             "/dev/fd/{}",
             echo.stdout.as_ref().expect("a pipe").as_raw_fd()
         );
-        let files = File::read("a pipe", path.as_ref());
+        let files = File::read("a pipe", path.as_ref(), 5);
         echo.wait().expect("its end");
         assert_eq!(
             LastGood::new(vec![files?], joined)?.refresh("text"),

@@ -3,7 +3,8 @@
 
 use crate::errors::{Error, Result};
 use crate::files::{File, LastGood};
-use crate::wire::constants_gen::SECRET_BYTES_MAX;
+use crate::wire::constants_gen::{SECRET_BYTES_MAX, SECRET_FILE_BYTES_MAX};
+use std::collections::HashSet;
 use std::path::Path;
 
 const ADVISED_BYTES: usize = 16;
@@ -16,88 +17,63 @@ pub(crate) type SecretFile = LastGood<Vec<u8>>;
 
 /// Reads a secret file. The value is its first secret, if the server would accept the whole file.
 pub(crate) fn read(path: &Path) -> Result<SecretFile> {
-    LastGood::new(vec![File::read("the secret file", path)?], |files| {
+    let file = File::read("the secret file", path, SECRET_FILE_BYTES_MAX)?;
+    LastGood::new(vec![file], |files| {
         first(&files[0].content).map_err(|why| Error::invalid(format!("{}: {why}", files[0])))
     })
 }
 
 fn first(content: &[u8]) -> Parsed<Vec<u8>> {
-    let content = decode(content)
-        .ok_or("it starts like UTF-16, but is not valid UTF-16; save it as UTF-8")?;
-    let entries = entries(&content)?;
-    let mut found: Vec<(&[u8], &[u8])> = Vec::new();
+    let text = std::str::from_utf8(content)
+        .map_err(|_| "it is not valid UTF-8; save the file as UTF-8")?;
+    let entries = entries(text.strip_prefix('\u{feff}').unwrap_or(text))?;
+    let mut names = HashSet::new();
+    let mut first = None;
     for (number, entry) in &entries {
         let (name, secret) =
             parse(entry, entries.len() == 1).map_err(|why| format!("line {number}: {why}"))?;
-        if found.iter().any(|(earlier, _)| *earlier == name) {
+        if !names.insert(name) {
             let why =
                 "an earlier line has the same name (a secret without a name is called `default`)";
             return Err(format!("line {number}: {why}"));
         }
-        found.push((name, secret));
+        first.get_or_insert(secret);
     }
-    found
-        .first()
-        .map(|(_, secret)| secret.to_vec())
-        .ok_or_else(|| "it contains no secret".into())
-}
-
-fn decode(content: &[u8]) -> Option<Vec<u8>> {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match content {
-        [0xFF, 0xFE, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => (rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => return Some(rest.to_vec()),
-    };
-    let units: Option<Vec<u16>> = rest
-        .chunks(2)
-        .map(|pair| pair.try_into().ok().map(unit))
-        .collect();
-    String::from_utf16(&units?).ok().map(String::into_bytes)
+    Ok(first.ok_or("it contains no secret")?.into())
 }
 
 /// Returns the lines that are neither blank nor comments, with their numbers.
-fn entries(content: &[u8]) -> Parsed<Vec<(usize, &[u8])>> {
-    let lines = content
-        .split(|byte| *byte == b'\n')
-        .map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+fn entries(content: &str) -> Parsed<Vec<(usize, &str)>> {
     let mut entries = Vec::new();
-    for (number, line) in (1..).zip(lines.flat_map(|line| line.split(|byte| *byte == b'\r'))) {
-        if line.contains(&0) {
-            let why =
-                "a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8";
+    for (number, line) in (1..).zip(content.lines().flat_map(|line| line.split('\r'))) {
+        if line.contains('\0') {
+            let why = "a secret must not contain NUL; save the file as UTF-8";
             return Err(format!("line {number}: {why}"));
         }
-        let text = skip(line, b" \t");
-        let is_comment = text.starts_with(b"#") && (text.contains(&b' ') || text.contains(&b'\t'));
-        if !is_comment && !skip(text, b"#").is_empty() {
-            entries.push((number, skip(line, b" ")));
+        let text = line.trim_start_matches([' ', '\t']);
+        let is_comment = text.starts_with('#') && text.contains([' ', '\t']);
+        if !is_comment && !text.trim_start_matches('#').is_empty() {
+            entries.push((number, line.trim_start_matches(' ')));
         }
     }
     Ok(entries)
 }
 
-fn skip<'a>(text: &'a [u8], leading: &[u8]) -> &'a [u8] {
-    &text[text
-        .iter()
-        .take_while(|byte| leading.contains(byte))
-        .count()..]
-}
-
 /// Returns an entry's name and secret.
-fn parse(entry: &[u8], is_alone: bool) -> Parsed<(&[u8], &[u8])> {
-    let mut words = entry.splitn(2, |byte| *byte == b' ');
+fn parse(entry: &str, is_alone: bool) -> Parsed<(&str, &str)> {
+    let mut words = entry.splitn(2, ' ');
     let (word, rest) = (words.next().unwrap_or_default(), words.next());
-    let exact = word.strip_suffix(b":exact");
+    let exact = word.strip_suffix(":exact");
     let (name, secret) = match (exact, rest) {
         (Some(name), _) => (name, rest.unwrap_or_default()),
         (None, Some(secret)) => (word, secret),
-        (None, None) => (&b"default"[..], entry),
+        (None, None) => ("default", entry),
     };
     if let (None, Some(why)) = (exact, ambiguity(entry, secret, is_alone)) {
         return Err(format!("{why}{EXACT_HINT}"));
     }
-    let fits = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    if !(1..=32).contains(&name.len()) || !name.iter().all(fits) {
+    let fits = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if !(1..=32).contains(&name.len()) || !name.chars().all(fits) {
         return Err(
             "the part before the space must be a name of 1 to 32 characters (A-Z a-z 0-9 . _ -)"
                 .into(),
@@ -108,7 +84,7 @@ fn parse(entry: &[u8], is_alone: bool) -> Parsed<(&[u8], &[u8])> {
     }
     if exact.is_none()
         && name.len() >= ADVISED_BYTES
-        && (secret.len() < ADVISED_BYTES || secret.contains(&b' '))
+        && (secret.len() < ADVISED_BYTES || secret.contains(' '))
     {
         let why =
             "the first word could be a name or the secret; write `name secret`, without a note";
@@ -118,40 +94,38 @@ fn parse(entry: &[u8], is_alone: bool) -> Parsed<(&[u8], &[u8])> {
 }
 
 /// Returns the reason why an entry could mean two secrets, if there is one.
-fn ambiguity(entry: &[u8], secret: &[u8], is_alone: bool) -> Option<&'static str> {
-    if entry.starts_with(b"#") && !is_alone {
+fn ambiguity(entry: &str, secret: &str, is_alone: bool) -> Option<&'static str> {
+    if entry.starts_with('#') && !is_alone {
         return Some("it could be a comment or a secret; for a comment, put a space after the #");
     }
-    let Ok(text) = std::str::from_utf8(entry) else {
-        return Some("it is not valid UTF-8; save the file as UTF-8");
-    };
-    let is_quoted =
-        |text: &[u8]| matches!(text, [first @ (b'"' | b'\'' | b'`'), .., last] if first == last);
+    let is_quoted = |text: &str| matches!(text.as_bytes(), [first @ (b'"' | b'\'' | b'`'), .., last] if first == last);
     let checks = [
         (
-            text.contains('\t'),
+            entry.contains('\t'),
             "it contains a tab; put one space between the name and the secret",
         ),
         (
-            text.contains(is_invisible),
+            entry.contains(is_invisible),
             "it contains an invisible character, such as a no-break space; remove it",
         ),
         (
-            text.ends_with(' ') || secret.starts_with(b" "),
+            entry.ends_with(' ') || secret.starts_with(' '),
             "there is an extra space before or after the secret; remove it",
         ),
         (
-            [" #", " // ", " ; "].iter().any(|mark| text.contains(mark)),
+            [" #", " // ", " ; "]
+                .iter()
+                .any(|mark| entry.contains(mark)),
             "it seems to end with a comment; put the comment on a line that starts with `# `",
         ),
         (
-            is_assignment(text),
+            is_assignment(entry),
             "it looks like the assignment of a variable; write only the secret",
         ),
         (
             is_quoted(entry)
                 || is_quoted(secret)
-                || matches!(secret, [0xE2, 0x80, 0x98..=0x9F, ..]),
+                || secret.starts_with(|letter| matches!(letter, '\u{2018}'..='\u{201F}')),
             "the secret is in quotes; remove them",
         ),
     ];

@@ -75,7 +75,7 @@ namespace Ticketing.Driver
             var given = options.SecretBytes ?? (text == null ? null : Encoding.UTF8.GetBytes(text));
             if (given == null && Variable("TICKETING_SECRET_FILE") is string path)
             {
-                var file = new SettingFile(path);
+                var file = new SettingFile(path, ConstantsGen.SecretFileBytesMax);
                 return () => SecretFile.First(file.Path, file.Read("the secret file"));
             }
             var secret = Arguments.Secret(given ?? Array.Empty<byte>());

@@ -72,8 +72,9 @@ namespace Ticketing.Driver
 
         private static IEnumerable<(string Label, byte[] Data)> Blocks(string what, SettingFile file, string label)
         {
-            // PEM is ASCII, so UTF-16 only adds a byte order mark and a NUL for each character.
-            var text = Encoding.ASCII.GetString(file.Read(what)).Replace("\0", "", StringComparison.Ordinal);
+            var text = Encoding.UTF8.GetString(file.Read(what));
+            if (text.Contains('\0'))
+                throw Failure.Invalid($"{what} {file.Path} contains NUL; save the file as UTF-8 in PEM format");
             return Regex.Matches(text, $"-----BEGIN ({label})-----([^-]*)-----END")
                 .Select(block => (block.Groups[1].Value, Convert.FromBase64String(block.Groups[2].Value)));
         }

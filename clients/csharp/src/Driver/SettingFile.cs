@@ -9,11 +9,14 @@ namespace Ticketing.Driver
     /// <summary>A file that a setting names. A pipe or terminal is read only once.</summary>
     internal sealed class SettingFile
     {
-        private const int BytesMax = 1 << 20;
-
+        private readonly int bytesMax;
         private byte[]? piped;
 
-        internal SettingFile(string path) => Path = System.IO.Path.GetFullPath(path); // The program may change its directory.
+        internal SettingFile(string path, int bytesMax)
+        {
+            Path = System.IO.Path.GetFullPath(path); // The program may change its directory.
+            this.bytesMax = bytesMax;
+        }
 
         internal string Path { get; }
 
@@ -24,11 +27,9 @@ namespace Ticketing.Driver
                 return piped;
             try
             {
-                using var reader = new BinaryReader(File.OpenRead(Path));
-                var content = reader.ReadBytes(BytesMax + 1);
-                if (content.Length > BytesMax)
-                    throw new IOException("it is larger than 1 MiB");
-                if (!reader.BaseStream.CanSeek)
+                using var file = File.OpenRead(Path);
+                var content = ReadAll(file);
+                if (!file.CanSeek)
                     piped = content;
                 return content;
             }
@@ -39,6 +40,19 @@ namespace Ticketing.Driver
                           Directory.Exists(Path) ? "it is a directory" : problem.Message;
                 throw Failure.Invalid($"{what} {Path} can't be read: {why}", problem);
             }
+        }
+
+        private byte[] ReadAll(Stream file)
+        {
+            using var content = new MemoryStream();
+            Span<byte> chunk = stackalloc byte[4096];
+            for (int size; (size = file.Read(chunk)) > 0;)
+            {
+                if (content.Length + size > bytesMax)
+                    throw new IOException($"it is larger than {bytesMax >> 20} MiB");
+                content.Write(chunk[..size]);
+            }
+            return content.ToArray();
         }
 
         /// <summary>Returns advice for a missing file, if its path has <c>~</c> or <c>$HOME</c>.</summary>

@@ -3,20 +3,14 @@ package secretfile
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
-
-// BytesMax is the size limit of a secret file.
-const BytesMax = 1 << 20
 
 const (
 	longBytes = 16
@@ -62,13 +56,10 @@ func First(content []byte) (string, error) {
 
 // entriesOf returns the lines that are neither blank nor comments.
 func entriesOf(content []byte) ([]entry, error) {
-	if len(content) > BytesMax {
-		return nil, errors.New("it is larger than 1 MiB")
+	if !utf8.Valid(content) {
+		return nil, errors.New("it is not valid UTF-8; save the file as UTF-8")
 	}
-	text, ok := withoutBOM(content)
-	if !ok {
-		return nil, errors.New("it is not valid UTF-16; save it as UTF-8")
-	}
+	text := strings.TrimPrefix(string(content), "\ufeff")
 	var entries []entry
 	for at, line := range strings.Split(lineEnds.Replace(text), "\n") {
 		if strings.Contains(line, "\x00") {
@@ -82,24 +73,6 @@ func entriesOf(content []byte) ([]entry, error) {
 		return nil, errors.New("it contains no secret")
 	}
 	return entries, nil
-}
-
-func withoutBOM(content []byte) (text string, ok bool) {
-	var order binary.ByteOrder
-	switch text = string(content); {
-	case strings.HasPrefix(text, "\xff\xfe"):
-		order = binary.LittleEndian
-	case strings.HasPrefix(text, "\xfe\xff"):
-		order = binary.BigEndian
-	default:
-		return strings.TrimPrefix(text, "\xef\xbb\xbf"), true
-	}
-	var units []uint16
-	for at := 2; at+1 < len(content); at += 2 {
-		units = append(units, order.Uint16(content[at:]))
-	}
-	runes := utf16.Decode(units)
-	return string(runes), len(content)%2 == 0 && slices.Equal(utf16.Encode(runes), units)
 }
 
 func parse(text string, isAlone bool) (name, secret, fault string) {
@@ -129,8 +102,6 @@ func ambiguity(text, secret string, isAlone bool) string {
 	switch {
 	case strings.HasPrefix(text, "#") && !isAlone:
 		return "it could be a comment or a secret; for a comment, put a space after the #"
-	case !utf8.ValidString(text):
-		return "it is not valid UTF-8"
 	case strings.Contains(text, "\t"):
 		return "it contains a tab; put one space between the name and the secret"
 	case invisible.MatchString(text):

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ticketing._host.environment import unexpanded_hint, variable
 from ticketing._host.hidden import hiding_variables
+from ticketing._wire.constants_gen import TLS_FILE_BYTES_MAX
 from ticketing.errors import InvalidArgumentError
 
 _READ_BYTES = 32 * 1024
@@ -19,6 +20,8 @@ _VARIABLES = {
     "cert_file": "TICKETING_CLIENT_CERT_FILE",
     "key_file": "TICKETING_CLIENT_KEY_FILE",
 }
+_HIDDEN_BLOCK = rb"(?<!\A)(?<!-----\n)(?<!-----\r\n)\xef\xbb\xbf-----BEGIN "
+"""OpenSSL drops a byte order mark only at the start of a file, or right after a block."""
 _WRONG_NAME = frozenset((62, 64))
 """OpenSSL error codes for a certificate with the wrong host name or IP address."""
 _UNKNOWN_AUTHORITY = frozenset((2, 18, 19, 20, 21))
@@ -81,28 +84,37 @@ def _described(options: TlsOptions, option: str) -> str:
 
 
 def _read_files(options: TlsOptions) -> dict[str, bytes]:
-    """Return each file's content by option. Raise InvalidArgumentError if one can't be read."""
-    contents = {}
-    for option in _VARIABLES:
-        path = getattr(options, option)
-        if path is None:
-            continue
-        what = _described(options, option)
-        try:
-            if not Path(path).is_file():
-                hint = "" if Path(path).exists() else unexpanded_hint(os.fspath(path))
-                raise InvalidArgumentError(f"{what} is not a file{hint}")
-            contents[option] = Path(path).read_bytes()
-        except OSError as error:
-            raise InvalidArgumentError(f"{what} can't be read: {error.strerror}") from error
-    return contents
+    """Return each file's content by option. Raise InvalidArgumentError if one is refused."""
+    given = [option for option in _VARIABLES if getattr(options, option) is not None]
+    return {option: _read_file(options, option) for option in given}
+
+
+def _read_file(options: TlsOptions, option: str) -> bytes:
+    """Return a file's content, unless OpenSSL would skip a part of it because of its encoding."""
+    path = getattr(options, option)
+    what = _described(options, option)
+    try:
+        if not Path(path).is_file():
+            hint = "" if Path(path).exists() else unexpanded_hint(os.fspath(path))
+            raise InvalidArgumentError(f"{what} is not a file{hint}")
+        with open(path, "rb") as file:
+            content = file.read(TLS_FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise InvalidArgumentError(f"{what} can't be read: {error.strerror}") from error
+    if len(content) > TLS_FILE_BYTES_MAX:
+        raise InvalidArgumentError(f"{what} is larger than {TLS_FILE_BYTES_MAX >> 20} MiB")
+    if b"\0" in content:
+        raise InvalidArgumentError(f"{what} contains NUL; save the file as UTF-8 in PEM format")
+    if re.search(_HIDDEN_BLOCK, content):
+        raise InvalidArgumentError(
+            f"{what} has a byte order mark that would hide a block; remove the mark"
+        )
+    return content
 
 
 def _pem_fault(options: TlsOptions, contents: dict[str, bytes], option: str) -> str | None:
     """Explain why OpenSSL refused a file, if the cause is the way in which it was saved."""
     content = contents.get(option, b"")
-    if b"B\0E\0G\0I\0N" in content:
-        return f"{_described(options, option)} is saved as UTF-16: save it as UTF-8"
     if re.search(rb"(?m)^[ \t]+-----(BEGIN|END) ", content):
         return f"{_described(options, option)} is indented: remove the white space before each line"
     return None
@@ -145,8 +157,9 @@ class Tls:
                 self._contents = contents
         except InvalidArgumentError:
             # `ssl` can't move a key to a new context, so the old one learns any new authority.
-            if (ca_file := self._options.ca_file) and Path(ca_file).is_file():
-                with suppress(OSError):
+            if ca_file := self._options.ca_file:
+                with suppress(OSError, InvalidArgumentError):
+                    _read_file(self._options, "ca_file")
                     self.context.load_verify_locations(ca_file)
             raise
 

@@ -7,10 +7,8 @@ module Ticketing
     include Opaque
 
     CAUSES = {
-      'utf-16' => 'it starts like UTF-16, but is not valid UTF-16; save it as UTF-8',
       'empty' => 'it contains no secret',
-      'size' => 'it is larger than 1 MiB',
-      'nul' => 'a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8',
+      'nul' => 'a secret must not contain NUL; save the file as UTF-8',
       'hash' => 'it could be a comment or a secret; for a comment, put a space after the #',
       'utf-8' => 'it is not valid UTF-8; save the file as UTF-8',
       'tab' => 'it contains a tab; put one space between the name and the secret',
@@ -25,7 +23,6 @@ module Ticketing
       'twice' => 'an earlier line has the same name (a secret without a name is called `default`)'
     }.freeze
     EXACT_HINT = '. To use a secret exactly as it is written, write `NAME:exact SECRET`'
-    BYTES_MAX = 1 << 20
     # A first word of this length may itself be a secret.
     SECRET_LIKE_BYTES = 16
     SKIPPED = /\A[ \t]*(?:#*\z|#.*[ \t])/n
@@ -38,7 +35,7 @@ module Ticketing
     attr_reader :secret
 
     def initialize(path)
-      @file = SettingFile.new('TICKETING_SECRET_FILE', path)
+      @file = SettingFile.new('TICKETING_SECRET_FILE', path, Constants::SECRET_FILE_BYTES_MAX)
       read_again
     end
 
@@ -68,17 +65,11 @@ module Ticketing
     end
 
     def lines
-      data = @file.read(BYTES_MAX + 1)
-      refuse('size') if data.bytesize > BYTES_MAX
-      text = data.match?(/\A(?:\xff\xfe|\xfe\xff)/n) ? from_utf16(data) : data.sub(/\A\xef\xbb\xbf/n, '')
-      text.split(/\r\n|\r|\n/n)
+      data = @file.read
+      refuse('utf-8') unless String.new(data, encoding: Encoding::UTF_8).valid_encoding?
+      data.delete_prefix("\uFEFF".b).split(/\r\n|\r|\n/n)
     rescue SystemCallError => e
       raise InvalidArgumentError, "#{@file} can't be read: #{@file.explain(e)}"
-    end
-
-    def from_utf16(data)
-      text = data.byteslice(2..).force_encoding(data.getbyte(0) == 0xff ? 'UTF-16LE' : 'UTF-16BE')
-      text.valid_encoding? ? text.encode(Encoding::UTF_8).b : refuse('utf-16')
     end
 
     def parse(entry, number, alone)
@@ -102,9 +93,8 @@ module Ticketing
       text = entry.dup.force_encoding(Encoding::UTF_8)
       {
         'hash' => entry.start_with?('#') && !alone,
-        'utf-8' => !text.valid_encoding?,
         'tab' => entry.include?("\t"),
-        'invisible' => text.scrub.match?(INVISIBLE),
+        'invisible' => text.match?(INVISIBLE),
         'space' => entry.end_with?(' ') || secret.start_with?(' '),
         'comment' => entry.match?(%r{ (?:#|// |; )}n),
         'assignment' => entry.match?(ASSIGNMENT),

@@ -6,23 +6,24 @@ module Ticketing
     attr_reader :path
 
     # `name` is the option or variable that names the file.
-    def initialize(name, path)
+    def initialize(name, path, bytes_max)
       @description = "#{name} #{path.inspect}"
       @path = File.absolute_path(path) # The program may change its directory.
       @regular = File.file?(path)
+      @bytes_max = bytes_max
     end
 
     def regular?
       @regular
     end
 
-    # Returns the content, or at most `limit` bytes of it.
-    def read(limit = nil)
-      return @read ||= File.binread(@path, limit) || ''.b unless @regular
+    # Returns the content. Raises InvalidArgumentError if it is too large.
+    def read
+      return @read ||= content unless @regular
       # A pipe that has taken the file's place could block forever.
       raise InvalidArgumentError, "#{self} is not a file" if File.exist?(@path) && !File.file?(@path)
 
-      File.binread(@path, limit) || ''.b
+      content
     end
 
     # Says why a system call failed for this file, and points out a `~` or `$HOME` in its path.
@@ -41,5 +42,14 @@ module Ticketing
 
     # Error reports show variables, so the content is left out.
     alias inspect to_s
+
+    private
+
+    def content
+      data = File.binread(@path, @bytes_max + 1) || ''.b
+      raise InvalidArgumentError, "#{self} is larger than #{@bytes_max >> 20} MiB" if data.bytesize > @bytes_max
+
+      data
+    end
   end
 end

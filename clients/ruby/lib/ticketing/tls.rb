@@ -12,7 +12,9 @@ module Ticketing
     OPTIONS = [*VARIABLES.keys, :server_name, :verify].freeze
     # A file's content, and the store, certificates or key that it holds.
     Loaded = Struct.new(:data, :value)
-    private_constant :VARIABLES, :OPTIONS, :Loaded
+    # OpenSSL drops a byte order mark only at the start of a file, or right after a block.
+    HIDDEN_BLOCK = /(?<!\A|-----\n|-----\r\n)\xef\xbb\xbf-----BEGIN /n
+    private_constant :VARIABLES, :OPTIONS, :Loaded, :HIDDEN_BLOCK
 
     # Checks the `tls:` option, including that its files can be used.
     def initialize(option)
@@ -77,10 +79,10 @@ module Ticketing
 
     def file(name, given, variable)
       path = given && File.path(given)
-      return SettingFile.new("tls: #{name}", path) unless path.nil? || path.empty?
+      return SettingFile.new("tls: #{name}", path, Constants::TLS_FILE_BYTES_MAX) unless path.nil? || path.empty?
 
       path = Options.variable(variable)
-      SettingFile.new(variable, path) if path
+      SettingFile.new(variable, path, Constants::TLS_FILE_BYTES_MAX) if path
     rescue TypeError, ArgumentError
       raise InvalidArgumentError, "tls: #{name} must be a path (got #{given.class})"
     end
@@ -104,20 +106,27 @@ module Ticketing
     end
 
     def parse(name, data, password)
+      # OpenSSL would skip a part of such a file. One without a block may be in DER format.
+      fault = encoding_fault(data) if data.include?('-----BEGIN ')
+      raise InvalidArgumentError, "#{@files[name]} #{fault}" if fault
+
       case name
       when :ca_file then store(@files[name], data)
       when :cert_file then OpenSSL::X509::Certificate.load(data)
       else OpenSSL::PKey.read(data, password)
       end
     rescue OpenSSL::OpenSSLError
-      fault = pem_fault(data)
+      fault = encoding_fault(data) || indentation_fault(data)
       fault ? raise(InvalidArgumentError, "#{@files[name]} #{fault}") : raise
     end
 
-    # Explains why OpenSSL refused a file, if the cause is the way in which it was saved.
-    def pem_fault(data)
-      return 'is saved as UTF-16: save it as UTF-8' if data.include?("B\0E\0G\0I\0N")
+    def encoding_fault(data)
+      return 'contains NUL; save the file as UTF-8 in PEM format' if data.include?("\0")
 
+      'has a byte order mark that would hide a block; remove the mark' if data.match?(HIDDEN_BLOCK)
+    end
+
+    def indentation_fault(data)
       'is indented: remove the white space before each line' if data.match?(/^[ \t]+-----(BEGIN|END) /n)
     end
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import textwrap
 from pathlib import Path
 from typing import Any
@@ -44,10 +45,21 @@ class FileVerbs:
             content = Path(arguments.word(1, "a path")).read_bytes()
             if arguments.has("form"):
                 content = _rewritten(content.decode(), arguments.text("form"))
+            if arguments.has("after"):
+                content = Path(arguments.text("after")).read_bytes() + content
             path.write_bytes(content)
+        if (size := arguments.optional_integer("size")) is not None:
+            _extend(path, size, arguments.data("fill", b""))
         values = {"path": str(path)}
         self._context.variables[name] = values
         return values
+
+
+def _extend(path: Path, size: int, fill: bytes) -> None:
+    """Give a file this size by repeating `fill`, or else with a hole, which takes no space."""
+    if fill:
+        path.write_bytes(path.read_bytes() + fill * (size // len(fill) + 1))
+    os.truncate(path, size)
 
 
 def _rewritten(text: str, form: str) -> bytes:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 
@@ -11,7 +10,6 @@ from ticketing._host.hidden import HiddenBytes
 from ticketing._wire import constants_gen as c
 from ticketing.errors import InvalidArgumentError
 
-_FILE_BYTES_MAX = 1 << 20
 _EXACT = b":exact"
 _NAME = rb"[A-Za-z0-9._-]{1,32}"
 _SKIPPED = rb"[ \t]*(#*|#.*[ \t].*)"
@@ -23,7 +21,6 @@ _CURLY_QUOTE = rb"\xe2\x80[\x98-\x9f]"
 _EXACT_HINT = ". To use a secret exactly as it is written, write `NAME:exact SECRET`"
 _AMBIGUITIES = {
     "hash": "it could be a comment or a secret; for a comment, put a space after the #",
-    "utf-8": "it is not valid UTF-8; save the file as UTF-8",
     "tab": "it contains a tab; put one space between the name and the secret",
     "invisible": "it contains an invisible character, such as a no-break space; remove it",
     "space": "there is an extra space before or after the secret; remove it",
@@ -33,9 +30,9 @@ _AMBIGUITIES = {
     "order": "the first word could be a name or the secret; write `name secret`, without a note",
 }
 _CAUSES = {cause: text + _EXACT_HINT for cause, text in _AMBIGUITIES.items()} | {
-    "utf-16": "it starts like UTF-16, but is not valid UTF-16; save it as UTF-8",
+    "utf-8": "it is not valid UTF-8; save the file as UTF-8",
     "empty": "it contains no secret",
-    "nul": "a secret must not contain NUL; if the file is UTF-16 or UTF-32, save it as UTF-8",
+    "nul": "a secret must not contain NUL; save the file as UTF-8",
     "name": "the part before the space must be a name of 1 to 32 characters (A-Z a-z 0-9 . _ -)",
     "length": f"a secret must have 1 to {c.SECRET_BYTES_MAX} bytes",
     "twice": "an earlier line has the same name (a secret without a name is called `default`)",
@@ -55,14 +52,15 @@ def read_secret(path: str) -> bytes:
     """Return a file's first secret. Raise InvalidArgumentError if the server would refuse it."""
     try:
         with open(path, "rb") as file:
-            data = file.read(_FILE_BYTES_MAX + 1)
+            data = file.read(c.SECRET_FILE_BYTES_MAX + 1)
     except OSError as error:
         text = f"TICKETING_SECRET_FILE {path!r} can't be read: {error.strerror}"
         if isinstance(error, FileNotFoundError):
             text += unexpanded_hint(path)
         raise InvalidArgumentError(text) from error
-    if len(data) > _FILE_BYTES_MAX:
-        raise InvalidArgumentError(f"TICKETING_SECRET_FILE {path!r}: it is larger than 1 MiB")
+    if len(data) > c.SECRET_FILE_BYTES_MAX:
+        limit = f"{c.SECRET_FILE_BYTES_MAX >> 20} MiB"
+        raise InvalidArgumentError(f"TICKETING_SECRET_FILE {path!r}: it is larger than {limit}")
     try:
         return HiddenBytes(first_secret(data))
     except InvalidSecretFile as error:
@@ -90,15 +88,13 @@ def first_secret(data: bytes) -> bytes:
 
 def _entries(data: bytes) -> list[tuple[int, bytes]]:
     """Return the lines that are neither blank nor comments, with their numbers."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        try:
-            data = data.decode("utf-16").encode()
-        except UnicodeError:
-            raise InvalidSecretFile(0, "utf-16") from None
-    else:
-        data = data.removeprefix(codecs.BOM_UTF8)
+    try:
+        text = data.decode("utf-8-sig")
+    except UnicodeError:
+        raise InvalidSecretFile(0, "utf-8") from None
     entries = []
-    for number, line in enumerate(data.splitlines(), 1):
+    # A string would also be split at form feeds and at Unicode's separators.
+    for number, line in enumerate(text.encode().splitlines(), 1):
         if b"\0" in line:
             raise InvalidSecretFile(number, "nul")
         if not re.fullmatch(_SKIPPED, line):
@@ -129,12 +125,10 @@ def _parse(entry: bytes, number: int, *, is_alone: bool) -> tuple[bytes, bytes]:
 
 def _ambiguity(entry: bytes, secret: bytes, *, is_alone: bool) -> str | None:
     """Return the reason why an entry could mean two secrets, if there is one."""
-    text = entry.decode(errors="replace")
     checks = {
         "hash": entry.startswith(b"#") and not is_alone,
-        "utf-8": text.encode() != entry,
         "tab": b"\t" in entry,
-        "invisible": re.search(_INVISIBLE, text),
+        "invisible": re.search(_INVISIBLE, entry.decode()),
         "space": entry.endswith(b" ") or secret.startswith(b" "),
         "comment": any(mark in entry for mark in (b" #", b" // ", b" ; ")),
         "assignment": re.match(_ASSIGNMENT, entry),

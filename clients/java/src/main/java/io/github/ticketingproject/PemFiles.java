@@ -1,5 +1,6 @@
 package io.github.ticketingproject;
 
+import io.github.ticketingproject.wire.ConstantsGen;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
@@ -28,13 +29,6 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** Sets up TLS from certificates and keys in PEM files, which may change or vanish. */
 final class PemFiles {
-    private static final Pattern KEY =
-            Pattern.compile(
-                    "-----BEGIN PRIVATE KEY-----(.+?)-----END PRIVATE KEY-----", Pattern.DOTALL);
-    private static final Pattern CERTIFICATE =
-            Pattern.compile(
-                    "-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", Pattern.DOTALL);
-    private static final int MEBIBYTES_MAX = 64;
     private static final String STORE_TYPE = "PKCS12";
     private static final char[] NO_PASSWORD = {};
 
@@ -61,7 +55,9 @@ final class PemFiles {
     }
 
     private static SettingFile file(String purpose, Path path) {
-        return path == null ? null : new SettingFile(purpose, path, MEBIBYTES_MAX);
+        return path == null
+                ? null
+                : new SettingFile(purpose, path, ConstantsGen.TLS_FILE_BYTES_MAX);
     }
 
     /**
@@ -189,18 +185,27 @@ final class PemFiles {
         return store;
     }
 
-    /** Undoes indentation and UTF-16, which only adds a NUL to each character of PEM. */
-    private static String plainText(byte[] content) {
-        String text = new String(content, StandardCharsets.ISO_8859_1);
-        return text.replace("\0", "").replaceAll("(?m)^[ \\t]+", "");
+    /** Returns a matcher for the blocks with this label, without their indentation. */
+    private static Matcher blocks(SettingFile file, byte[] content, String label) {
+        String text = new String(content, StandardCharsets.UTF_8).replaceAll("(?m)^[ \\t]+", "");
+        // Java also reads certificates in DER format, which start with a sequence.
+        boolean mayBeDer = text.startsWith("0") && !text.contains("-----BEGIN ");
+        if (text.contains("\0") && !(mayBeDer && label.equals("CERTIFICATE"))) {
+            throw file.unusable("it contains NUL; save the file as UTF-8 in PEM format", null);
+        }
+        String end = "-----END " + label + "-----";
+        Pattern block = Pattern.compile("(?s)-----BEGIN " + label + "-----(.+?)" + end);
+        // After the last END, each BEGIN would cause a search of the whole rest.
+        int lastEnd = text.lastIndexOf(end);
+        return block.matcher(text).region(0, lastEnd < 0 ? 0 : lastEnd + end.length());
     }
 
     private static Collection<? extends Certificate> certificates(
             SettingFile file, byte[] content) {
         // A file may hold the key as well, which Java's parser would refuse.
-        Matcher block = CERTIFICATE.matcher(plainText(content));
+        Matcher block = blocks(file, content, "CERTIFICATE");
         String blocks = block.results().map(MatchResult::group).collect(Collectors.joining("\n"));
-        byte[] bytes = blocks.isEmpty() ? content : blocks.getBytes(StandardCharsets.ISO_8859_1);
+        byte[] bytes = blocks.isEmpty() ? content : blocks.getBytes(StandardCharsets.UTF_8);
         try {
             Collection<? extends Certificate> found =
                     CertificateFactory.getInstance("X.509")
@@ -215,7 +220,7 @@ final class PemFiles {
     }
 
     private static PrivateKey privateKey(SettingFile file, byte[] content) {
-        Matcher found = KEY.matcher(plainText(content));
+        Matcher found = blocks(file, content, "PRIVATE KEY");
         if (!found.find()) {
             String why =
                     "it contains no unencrypted key in PKCS #8 form (BEGIN PRIVATE KEY):"

@@ -1,7 +1,5 @@
 package io.github.ticketingproject;
 
-import static java.nio.charset.StandardCharsets.ISO_8859_1;
-import static java.nio.charset.StandardCharsets.UTF_16;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.github.ticketingproject.wire.ConstantsGen;
@@ -16,10 +14,7 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
 
-/**
- * Reads a secret file in the server's format, which spec/secret-files.txt defines. Strings here
- * hold one byte per character, because a secret need not be text.
- */
+/** Reads a secret file in the server's format, which spec/secret-files.txt defines. */
 final class SecretFile {
     private static final String EXACT = ":exact";
     private static final String EXACT_HINT =
@@ -35,7 +30,7 @@ final class SecretFile {
     private static final Pattern ASSIGNMENT =
             Pattern.compile("export |[^ ]* = |[^=]*(?i:secret|token)=|TICKETING_[^ =]*=");
     private static final Pattern QUOTED = Pattern.compile("(?s)([\"'`]).*\\1");
-    private static final Pattern CURLY_QUOTE = Pattern.compile("\\xe2\\x80[\\x98-\\x9f]");
+    private static final Pattern CURLY_QUOTE = Pattern.compile("[\\x{2018}-\\x{201f}]");
 
     private final SettingFile file;
     private final Set<String> names = new HashSet<>();
@@ -49,7 +44,7 @@ final class SecretFile {
      * back on the last good secret. Throws if the file is unusable now.
      */
     static Supplier<byte[]> follow(Path path, Log log) {
-        SettingFile file = new SettingFile("secret file", path, 1);
+        SettingFile file = new SettingFile("secret file", path, ConstantsGen.SECRET_FILE_BYTES_MAX);
         FileWarning warning = new FileWarning("secret", log);
         AtomicReference<byte[]> lastGood = new AtomicReference<>(read(file));
         return () -> {
@@ -75,14 +70,14 @@ final class SecretFile {
         if (first == null) {
             throw file.unusable("it contains no secret", null);
         }
-        return first.getBytes(ISO_8859_1);
+        return first.getBytes(UTF_8);
     }
 
     /** Returns the lines that are neither blank nor comments, by their numbers. */
     private Map<Integer, String> entries(byte[] content) {
         Map<Integer, String> entries = new LinkedHashMap<>();
         int number = 0;
-        for (String line : withoutBom(content).split("\r\n|\n|\r", -1)) {
+        for (String line : decode(content).split("\r\n|\n|\r", -1)) {
             number++;
             if (line.contains("\0")) {
                 throw refused(number, "it contains NUL; save the file as UTF-8");
@@ -94,16 +89,12 @@ final class SecretFile {
         return entries;
     }
 
-    private String withoutBom(byte[] content) {
-        String bytes = new String(content, ISO_8859_1);
-        if (!bytes.startsWith("\377\376") && !bytes.startsWith("\376\377")) {
-            return bytes.startsWith("\357\273\277") ? bytes.substring(3) : bytes;
-        }
+    private String decode(byte[] content) {
         try {
-            String text = UTF_16.newDecoder().decode(ByteBuffer.wrap(content)).toString();
-            return new String(text.getBytes(UTF_8), ISO_8859_1);
+            String text = UTF_8.newDecoder().decode(ByteBuffer.wrap(content)).toString();
+            return text.startsWith("\uFEFF") ? text.substring(1) : text;
         } catch (CharacterCodingException e) {
-            throw file.unusable("it is not valid UTF-16; save it as UTF-8", e);
+            throw file.unusable("it is not valid UTF-8; save the file as UTF-8", e);
         }
     }
 
@@ -127,11 +118,12 @@ final class SecretFile {
                     number,
                     "the first word must be a name of 1 to 32 characters (A-Z a-z 0-9 . _ -)");
         }
-        if (secret.isEmpty() || secret.length() > ConstantsGen.SECRET_BYTES_MAX) {
+        int bytes = secret.getBytes(UTF_8).length;
+        if (bytes == 0 || bytes > ConstantsGen.SECRET_BYTES_MAX) {
             throw refused(
                     number, "a secret must have 1 to " + ConstantsGen.SECRET_BYTES_MAX + " bytes");
         }
-        boolean mayBeNote = secret.length() < LONG_BYTES || secret.contains(" ");
+        boolean mayBeNote = bytes < LONG_BYTES || secret.contains(" ");
         if (!isExact && mayBeNote && name.length() >= LONG_BYTES) {
             throw refused(number, "the first word could be a name or the secret" + EXACT_HINT);
         }
@@ -143,14 +135,11 @@ final class SecretFile {
 
     /** Returns why an entry could mean two secrets, or null if it can't. */
     private static String ambiguity(String entry, String secret, boolean isAlone) {
-        String text = new String(entry.getBytes(ISO_8859_1), UTF_8);
         if (entry.startsWith("#") && !isAlone) {
             return "it could be a comment or a secret; for a comment, put a space after the #";
-        } else if (!new String(text.getBytes(UTF_8), ISO_8859_1).equals(entry)) {
-            return "it is not valid UTF-8";
         } else if (entry.contains("\t")) {
             return "it contains a tab; put one space between the name and the secret";
-        } else if (INVISIBLE.matcher(text).find()) {
+        } else if (INVISIBLE.matcher(entry).find()) {
             return "it contains an invisible character, such as a no-break space";
         } else if (entry.endsWith(" ") || secret.startsWith(" ")) {
             return "there is an extra space before or after the secret";

@@ -18,16 +18,16 @@ final class SettingFile {
 
     private final String purpose;
     private final Path path;
-    private final int mebibytesMax;
+    private final int bytesMax;
     private boolean hasBeenRead;
 
     /** The content of a pipe or device, where a second read could block or find nothing. */
     private byte[] onlyContent;
 
-    SettingFile(String purpose, Path path, int mebibytesMax) {
+    SettingFile(String purpose, Path path, int bytesMax) {
         this.purpose = purpose;
         this.path = path.toAbsolutePath();
-        this.mebibytesMax = mebibytesMax;
+        this.bytesMax = bytesMax;
     }
 
     /** Returns the current content. The first call must end before another thread makes one. */
@@ -66,11 +66,10 @@ final class SettingFile {
     }
 
     private byte[] content() throws IOException {
-        int bytesMax = mebibytesMax << 20;
         try (InputStream input = Files.newInputStream(path)) {
             byte[] content = input.readNBytes(bytesMax + 1);
             if (content.length > bytesMax) {
-                throw unusable("it is larger than " + mebibytesMax + " MiB", null);
+                throw unusable("it is larger than " + (bytesMax >> 20) + " MiB", null);
             }
             return content;
         }
