@@ -217,7 +217,7 @@ def test_pods_listen_on_ipv4_and_ipv6() -> None:
         pytest.skip("this machine has no IPv6")
     (port,) = free_ports(1)
     listen = found["TICKETING_LISTEN"].replace("5225", str(port))
-    with ServerProcess(SECRET, listen=listen, restart_grace="0"):
+    with ServerProcess(SECRET, listen=listen, restart_grace="0", allow_plaintext="on"):
         for host in ("127.0.0.1", "[::1]"):
             expect_lock(f"ticketing://{host}:{port}", SECRET)
 
