@@ -65,7 +65,7 @@ def test_a_restore_waits_for_forgotten_tickets_and_raises_tokens(
 
 
 @on(EMERGENCY)
-@follows(CHOOSE, RESTORE)
+@follows(CHOOSE)
 def test_a_second_restore_of_one_backup_repeats_no_token(site: Site, reader: Reader) -> None:
     server = site.single()
     highest = site.take()
