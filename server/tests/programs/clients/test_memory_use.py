@@ -162,7 +162,7 @@ def check(program: list[str], words: str, before: tuple[str, ...] = ()) -> str:
 @pytest.mark.parametrize(
     ("words", "text"),
     [
-        ("", "could make the server use 18GiB, but ulimit -v allows only 128MiB; set --max-mem"),
+        ("", "could make the server use 11GiB, but ulimit -v allows only 128MiB; set --max-mem"),
         ("--max-memory=1GiB", "--max-memory is 1GiB, but ulimit -v allows only 128MiB"),
         ("--max-memory=512", 'must be at least 128MiB (got "512", which is 512 bytes)'),
         ("--max-memory=lots", 'must be a size such as 512MiB or 1GiB (got "lots")'),
