@@ -277,6 +277,10 @@ fn settings_text(given: &Given, settings: &Settings) -> String {
         }
         _ => None,
     };
+    let derived_from = match settings.memory.max_bytes {
+        Some(_) => "max-memory",
+        None => "memory-cap",
+    };
     let rows = SETTINGS.iter().map(|&Setting { name, .. }| {
         let (text, source) = given.text(name);
         match settings
@@ -285,7 +289,7 @@ fn settings_text(given: &Given, settings: &Settings) -> String {
             .iter()
             .find(|(derived, _)| *derived == name)
         {
-            Some((_, limit)) => row(name, &limit.to_string(), "max-memory"),
+            Some((_, limit)) => row(name, &limit.to_string(), derived_from),
             None => row(
                 name,
                 default(name)

@@ -122,11 +122,12 @@ def with_max_memory(given: Given, settings: Settings, size: int | None) -> Setti
     if counts_address_space and settings.admin_listen:
         least += _GRPC_STACKS
     if size < least:
-        mode = " with a data directory, which --data-dir off turns off" if is_on_disk else ""
+        mode = " with a data directory" if is_on_disk else ""
+        advice = "; raise it, or set --data-dir off" if is_on_disk and not settings.cluster else ""
         raise SettingsError(
             f"{given.called('max-memory')} must be at least {show_size(least)}"
             f"{mode} (got {shown(given.text('max-memory'))},"
-            f" which is {show_size(size)})"
+            f" which is {show_size(size)}){advice}"
         )
     log_bytes = size // _LOG_PART if is_on_disk else 0
     budget = size - costs.base - int(_LOG_COPIES * log_bytes)

@@ -92,7 +92,8 @@ def start(
             settings["engine"] = "native"
         elif program == PYTHON:
             settings["engine"] = "python"
-        return stack.enter_context(Server(program, **settings))
+        without_token = {"TICKETING_HTTP_TOKEN_FILE": ""}
+        return stack.enter_context(Server(program, env=without_token, **settings))
 
     return lambda **more: Teams(launch(**write_team_files(tmp_path) | more), tmp_path, stack)
 

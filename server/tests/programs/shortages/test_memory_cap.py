@@ -105,3 +105,10 @@ def test_keys_above_a_lowered_limit_stay_held(program: list[str], tmp_path: Path
         assert answer(server, key(keys - 1)) == c.REPLY_TIMED_OUT
         assert answer(server, b"new") == c.REPLY_OVERLOADED
         assert gauge(server, "held_keys") == keys
+
+
+def test_the_printed_settings_show_the_lowered_limits(program: list[str]) -> None:
+    command = in_container(256, program)
+    printed = run(command, "--print-settings", "--listen=127.0.0.1:0").stdout
+    rows = re.findall(r"^max-(\S+) +(\d+) +memory-cap$", printed, re.MULTILINE)
+    assert {name: int(limit) for name, limit in rows} == lowered(check(command)) != {}
