@@ -15,8 +15,8 @@ module Ticketing
       found
     end
 
-    def test_a_thread_that_waits_for_a_key_wakes_up_less_and_less_often
-      assert_equal [1, 2, 4, 8, 16, 16, 16], timeouts(may_queue: true)
+    def test_a_thread_that_waits_for_a_key_notices_a_lost_wake_up_within_a_second
+      assert_equal [1] * 7, timeouts(may_queue: true)
     end
 
     def test_a_thread_that_waits_for_another_reply_wakes_up_every_second

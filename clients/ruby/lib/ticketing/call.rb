@@ -8,11 +8,9 @@ module Ticketing
 
     # Taken now, because a program's tests may replace it.
     SLEEP = Kernel.method(:sleep)
+    # Ruby loses a wake-up that comes while the thread runs a trap, so a grant can be this late.
     LONGEST_SLEEP_S = 1
-    # Thousands of threads may wait for keys, and their wake-ups compete with the renewals. Their sleeps
-    # double up to this limit, so a lost wake-up costs at most a second more than the call has waited.
-    LONGEST_QUEUED_SLEEP_S = 16
-    private_constant :SLEEP, :LONGEST_SLEEP_S, :LONGEST_QUEUED_SLEEP_S
+    private_constant :SLEEP, :LONGEST_SLEEP_S
 
     # The request that the core created for this call. The request is cancelled if the caller is
     # interrupted.
@@ -56,7 +54,7 @@ module Ticketing
       seconds = @may_queue ? LONGEST_SLEEP_S : Threads::RECHECK_S
       until @signal.closed?
         @sleepers.wait(self, seconds)
-        seconds = @may_queue ? [2 * seconds, LONGEST_QUEUED_SLEEP_S].min : [4 * seconds, LONGEST_SLEEP_S].min
+        seconds = [4 * seconds, LONGEST_SLEEP_S].min
       end
       @value
     end
