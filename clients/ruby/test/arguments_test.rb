@@ -14,6 +14,8 @@ module Ticketing
     def test_messages_escape_the_characters_that_reorder_text
       refused(/\A"a\\u202Eb" is not a reference/) { Arguments.parse_reference("a\u202Eb") }
       refused(/got "a\\u202E\\n"/) { Label.explicit("a\u202E\n") }
+      refused(/a\\u202Eb" can't be read/) { SecretFile.new("/missing/a\u202Eb") }
+      refused(/such as ".*a\\u202Eb"\z/) { SecretFile.new("/missing/~/a\u202Eb") }
     end
 
     # REQ-ARGS-KEY REQ-ARGS-TEXT REQ-FRAME-BYTES: text keys are encoded as UTF-8, binary keys are

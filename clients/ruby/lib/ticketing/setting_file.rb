@@ -7,7 +7,7 @@ module Ticketing
 
     # `name` is the option or variable that names the file.
     def initialize(name, path, bytes_max)
-      @description = "#{name} #{path.inspect}"
+      @description = "#{name} #{Arguments.shown(path)}"
       @path = File.absolute_path(path) # The program may change its directory.
       @regular = File.file?(path)
       @bytes_max = bytes_max
@@ -33,7 +33,7 @@ module Ticketing
       return text unless word
 
       full = (Options.variable('HOME') || '/home/USER').b + rest.b
-      "#{text}; nothing expanded #{word}, so write the full path, such as #{full.force_encoding('UTF-8').inspect}"
+      "#{text}; nothing expanded #{word}, so write the full path, such as #{Arguments.shown(full.force_encoding('UTF-8'))}"
     end
 
     def to_s

@@ -1,6 +1,7 @@
 package io.github.ticketingproject;
 
 import io.github.ticketingproject.TicketingException.Kind;
+import io.github.ticketingproject.core.Arguments;
 import java.io.IOException;
 import java.io.InputStream;
 import java.nio.file.AccessDeniedException;
@@ -81,6 +82,6 @@ final class SettingFile {
 
     TicketingException unusable(String why, Throwable cause) {
         String text = "the " + purpose + " " + path + " can't be used: " + why;
-        return new TicketingException(Kind.INVALID_ARGUMENT, text, null, cause);
+        return new TicketingException(Kind.INVALID_ARGUMENT, Arguments.visible(text), null, cause);
     }
 }

@@ -29,6 +29,14 @@ class ArgumentsTest {
     }
 
     @Test
+    void messagesEscapeTheControlCharactersOfAPath() {
+        SettingFile file = new SettingFile("secret file", Path.of("/missing/~/a\033b"), 1);
+        String message = invalid(file::read).getMessage();
+        assertTrue(message.contains("a\\u001bb can't be used"), message);
+        assertFalse(message.contains("\033"), message);
+    }
+
+    @Test
     void keysAreValidatedAndComparedAsBytes() {
         assertEquals("ключ", Key.of("ключ").toString());
         assertTrue(Key.of("a").compareTo(Key.of(new byte[] {(byte) 0x80})) < 0);
