@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import base64
 import os
 import re
 import subprocess
@@ -58,6 +59,16 @@ def test_private_files_stay_private_and_out_of_the_clone(
     assert [path for path in made if path.suffix != ".pem" and path.stat().st_mode & 0o077] == []
     secrets = dict(re.findall(r"(?m)^(clients|nodes)=(\S{32,})$", given))
     assert secrets["clients"] != secrets["nodes"]
+
+
+def test_a_changed_secret_still_works_as_a_variable(daemon: Path, tmp_path: Path) -> None:
+    """`secretKeyRef` passes every byte to TICKETING_SECRET, and clients refuse a line break."""
+    steps = "".join(block for block in BLOCKS if "store" in block)
+    given = follow(steps, tmp_path, daemon.parent)
+    first, second, third = map(base64.b64decode, re.findall(r'"nodes": "(.*?)"', given))
+    assert re.fullmatch(rb"\S{32,}", third)
+    assert first == b"old old\nnew %b\n" % third
+    assert second == b"new %b\nold old\n" % third
 
 
 def test_the_prometheus_operator_gets_every_node_and_every_alert(tmp_path: Path) -> None:
