@@ -52,7 +52,9 @@ def test_the_files_are_like_those_of_the_reference(program: list[str], tmp_path:
         random = x509.SubjectKeyIdentifier | x509.AuthorityKeyIdentifier
         extensions = {it.oid: None if isinstance(it.value, random) else it for it in one.extensions}
         modes = [(folder / f"{stem}.{kind}").stat().st_mode for kind in ("pem", "key")]
-        return one.subject, one.not_valid_after_utc - one.not_valid_before_utc, extensions, modes
+        lifetime = one.not_valid_after_utc - one.not_valid_before_utc
+        algorithms = one.public_key().curve.name, one.signature_algorithm_oid
+        return one.subject, lifetime, algorithms, extensions, modes
 
     assert contents(own).keys() == contents(reference).keys()
     for stem in ("ca", "server", "client"):
