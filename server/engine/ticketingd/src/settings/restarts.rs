@@ -62,6 +62,9 @@ pub fn set_restart_grace(given: &Given, listen: &[Address], in_memory: bool, lim
     let is_exposed = !listen.iter().all(Address::is_local);
     if !given.has("restart-grace") && (in_memory || is_exposed) {
         limits.restart_grace_ms = CLIENT_LEASE_MS_DEFAULT.into();
+        if in_memory && given.has("max-lease") {
+            limits.restart_grace_ms = limits.restart_grace_ms.max(limits.max_lease_ms);
+        }
     }
     if in_memory && limits.restart_grace_ms > 0 && !given.has("max-lease") {
         limits.max_lease_ms = limits.max_lease_ms.min(limits.restart_grace_ms);
