@@ -36,6 +36,8 @@ from tools.release import names as released_names
 from tools.testing.small_disks import MIB, small_disk
 
 FIXTURES = ROOT / "server/tests/released/fixtures"
+TOKENS_ABOVE = f"--tokens-above={9 * 10**18}"
+"""For restoring or recovering a fixture, whose tokens may be ahead of this machine's clock."""
 SETTINGS = {"admin_listen": "127.0.0.1:0", "reattach_grace": "1d", "engine": "python"}
 LEASE_S = 12 * 3_600
 WITHOUT_SHARING = "cab426a"

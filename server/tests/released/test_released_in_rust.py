@@ -26,7 +26,7 @@ from ticketing_server.storage.store import DEFAULT_SIZES
 from ticketing_sim.table_view import view
 from ticketing_sim.twin_store import Copy, compare_openings
 
-from tools.release.fixtures import FIXTURES, WRITERS
+from tools.release.fixtures import FIXTURES, TOKENS_ABOVE, WRITERS
 
 EXPECTED = {
     commit: json.loads((FIXTURES / commit / "expected.json").read_text()) for commit in WRITERS
@@ -125,13 +125,14 @@ def expected_contents(expected: dict[str, Any]) -> dict[str, list[tuple[int, lis
 def test_the_rust_node_has_every_ticket_and_waiter(commit: str, name: str, tmp_path: Path) -> None:
     if name == "backup":
         words = ["--snapshot", str(FIXTURES / commit / name), "--data-dir", str(tmp_path)]
-        assert admin(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
+        assert admin(["restore", *words, TOKENS_ABOVE, "--slots", "1", "--restart-grace", "0"]) == 0
     else:
         archive = FIXTURES / commit / f"{name}.tar.gz"
         subprocess.run(["tar", "--no-same-owner", "-xzf", archive, "-C", tmp_path], check=True)
     if name == "conflict":
         # This is one stopped node of three, which can't elect a leader until it is recovered.
-        assert admin(["recover", f"--data-dir={tmp_path / '0'}", "--restart-grace=0", "--yes"]) == 0
+        words = [f"--data-dir={tmp_path / '0'}", "--restart-grace=0", TOKENS_ABOVE]
+        assert admin(["recover", *words, "--yes"]) == 0
     started = [Started(path.parent) for path in sorted(tmp_path.rglob("identity"))]
     assert len(started) == (3 if name in ("cluster", "paused") else 1)
     run_until_applied(started)

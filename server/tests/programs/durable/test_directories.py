@@ -27,7 +27,14 @@ from tests.programs.marks import starts_both
 from tests.programs.released import released_data
 from tests.programs.servers import PYTHON, Server, gauge, run, ticketingd
 from tools.builds.released import RECORDED
-from tools.release.fixtures import FIXTURES, SETTINGS, WRITERS, access_settings, secret_of
+from tools.release.fixtures import (
+    FIXTURES,
+    SETTINGS,
+    TOKENS_ABOVE,
+    WRITERS,
+    access_settings,
+    secret_of,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -129,7 +136,7 @@ def test_the_offline_commands_leave_a_newer_directory_untouched(
     for words in (
         ["recover", "--yes"],
         ["grow", "--slots=3", "--slot=0"],
-        ["restore", f"--snapshot={FIXTURES / RECORDED[-1] / 'backup'}"],
+        ["restore", f"--snapshot={FIXTURES / RECORDED[-1] / 'backup'}", TOKENS_ABOVE],
     ):
         assert tool.run([*words, f"--data-dir={tmp_path}"]) == 4
         assert contents(tmp_path) == before
@@ -324,7 +331,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
     if name == "durable":
         released_data.unpack(commit, name, path, 1)
     else:
-        words = ["--snapshot", str(FIXTURES / commit / name), "--data-dir", str(path)]
+        words = ["--snapshot", str(FIXTURES / commit / name), "--data-dir", str(path), TOKENS_ABOVE]
         assert tool.run(["restore", *words, "--slots", "1", "--restart-grace", "0"]) == 0
     tokens: dict[bytes, list[int]] = {}
     for ticket in expected["tickets"]:
@@ -352,7 +359,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
 @starts_both
 def test_a_restore_pauses_grants(tool: Tool, program: list[str], tmp_path: Path) -> None:
     path, written, results = tmp_path / "data", tmp_path / "written", []
-    words = ["--snapshot", str(FIXTURES / RECORDED[-1] / "backup"), "--slots", "1"]
+    words = ["--snapshot", str(FIXTURES / RECORDED[-1] / "backup"), "--slots", "1", TOKENS_ABOVE]
     assert tool.run(["restore", "--data-dir", str(written), "--restart-grace", "1h", *words]) == 0
     for command in (PYTHON, program):
         shutil.rmtree(path, ignore_errors=True)
@@ -371,7 +378,7 @@ def test_a_restore_pauses_grants(tool: Tool, program: list[str], tmp_path: Path)
 def test_recover_ends_the_pause_of_a_restore(
     program: list[str], tool: Tool, tmp_path: Path
 ) -> None:
-    words = ["--snapshot", str(FIXTURES / RECORDED[-1] / "backup"), "--slots", "1"]
+    words = ["--snapshot", str(FIXTURES / RECORDED[-1] / "backup"), "--slots", "1", TOKENS_ABOVE]
     assert tool.run(["restore", "--data-dir", str(tmp_path), *words]) == 0
     with durable(program, tmp_path) as server:
         assert answer(server, b"free") == c.REPLY_TIMED_OUT
