@@ -52,9 +52,9 @@ class SmallDiskHost(ScriptedHost):
             self.settle()
 
 
-def leak(host: ScriptedHost, leases_s: list[int]) -> None:
+def leak(host: ScriptedHost, leases_s: list[int], first: int = 1) -> None:
     client = host.connect(client=1)
-    for number, lease_s in enumerate(leases_s, 1):
+    for number, lease_s in enumerate(leases_s, first):
         fields = {"wait_ms": 0, "lease_ms": 1_000 * lease_s, "key": b"%0128d" % number}
         host.feed(client, encode(SPEC, "client", "acquire", {"request_id": number, **fields}))
     host.settle()
@@ -159,3 +159,30 @@ def test_a_node_does_not_lead_while_another_can_serve(
         host.is_filled = host is not healthy
     run_together(hosts, 4 * SECOND)
     assert elect_leader(hosts) is healthy
+
+
+@pytest.mark.parametrize("other", range(2))
+def test_a_leader_that_refuses_all_hands_over_to_a_node_that_gets_space(
+    hosts: list[SmallDiskHost], other: int
+) -> None:
+    leak(elect_leader(hosts), [3_600] * 40, first=100)
+    run_together(hosts, SECOND)
+    for host in hosts:
+        host.restart()  # This drops the client, which would send no pings.
+    run_together(hosts, 3 * SECOND)
+    for host in hosts:
+        host.is_filled = True
+    run_together(hosts, 6 * SECOND)
+    leader = elect_leader(hosts)
+    term = leader.node.raft.term
+    run_together(hosts, 6 * SECOND)
+    assert (elect_leader(hosts), leader.node.raft.term) == (leader, term)
+
+    healthy = [host for host in hosts if host is not leader][other]
+    healthy.is_filled = False
+    run_together(hosts, 2 * SECOND)
+    assert elect_leader(hosts) is healthy
+    client = healthy.connect(client=3)
+    healthy.feed(client, acquire_frame(b"key"))
+    run_together(hosts, SECOND)
+    granted(client.take())

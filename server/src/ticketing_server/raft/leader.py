@@ -435,6 +435,12 @@ class Leader:
         self._try_send_timeout_now()
         return target
 
+    def give_way(self) -> None:
+        """See `Raft.give_way`."""
+        for voter, peer in sorted(self.peers.items()):
+            if not peer.has_given_way and peer.match == self._node.log.last_index:
+                self.transfer(voter)
+
     def _try_send_timeout_now(self) -> None:
         transfer = self.transfer_target
         if transfer is None or transfer.is_sent or transfer.target not in self.peers:

@@ -66,7 +66,7 @@ class Progress:
         """When `snapshot` was sent, or when the peer last said that bytes were arriving."""
         self.delivery = Delivery()
         self.has_given_way = False
-        """Whether the peer has recently stepped down because it couldn't serve."""
+        """See `HeartbeatReply.has_given_way`."""
         self._inflight: deque[tuple[int, int]] = deque()
         """The last index and the size of each `Append` in flight, oldest first."""
         self._inflight_bytes = 0

@@ -420,6 +420,12 @@ impl Raft {
         self.as_leader_do(|leader, node| leader.transfer(node, target))?
     }
 
+    /// Begin a transfer if an active voter has all entries, and hasn't given way itself.
+    pub fn give_way(&mut self, now_ns: u64) {
+        self.advance_clock(now_ns);
+        self.as_leader_do(|leader, node| leader.give_way(node));
+    }
+
     /// Add an empty node as a learner for `slot`, and return whether it was accepted. Only this
     /// leader knows of the learner: it gets entries, but isn't in the configuration.
     pub fn join(&mut self, learner: u64, slot: u8, now_ns: u64) -> bool {

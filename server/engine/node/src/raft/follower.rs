@@ -83,7 +83,7 @@ impl Follower {
         let reply = HeartbeatReply {
             round: message.round,
             received: (!node.is_full).then_some(self.received),
-            has_given_way: node.campaign_backoff.backoff_ns(node.now_ns) != 0,
+            has_given_way: node.is_leaving || node.campaign_backoff.backoff_ns(node.now_ns) != 0,
             is_receiving: std::mem::take(&mut self.is_receiving),
             extra_ms: (extra_ns / MS) as u16,
         };

@@ -598,6 +598,20 @@ impl Leader {
         Some(target)
     }
 
+    /// See `Raft::give_way`.
+    pub fn give_way(&mut self, node: &mut NodeState) {
+        let mut willing: Vec<u64> = self
+            .peers
+            .iter()
+            .filter(|peer| !peer.has_given_way && peer.matched == node.log.last_index())
+            .map(|peer| peer.node_id)
+            .collect();
+        willing.sort_unstable();
+        for voter in willing {
+            self.transfer(node, Some(voter));
+        }
+    }
+
     /// Ask the target of a transfer to campaign, once it has synced the whole log.
     fn try_send_timeout_now(&mut self, node: &mut NodeState) {
         let Some(Transfer {

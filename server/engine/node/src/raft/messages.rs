@@ -132,7 +132,7 @@ pub struct HeartbeatReply {
     /// The last index up to which this leader's entries have arrived, synced or not. A node whose
     /// disk is full doesn't say.
     pub received: Option<u64>,
-    /// Whether the sender has recently stepped down because it couldn't serve.
+    /// Whether the sender starts no elections, or has recently stepped down as unable to serve.
     pub has_given_way: bool,
     /// Whether part of an `Append` or a snapshot has arrived since the last heartbeat reply.
     pub is_receiving: bool,

@@ -69,8 +69,7 @@ pub struct Progress {
     pub snapshot_ns: u64,
     /// Whether entries reach the peer at all, synced or not.
     pub delivery: Delivery,
-    /// Whether the peer says that it recently stepped down because it couldn't serve. If so, it is
-    /// the last choice as a successor.
+    /// See `HeartbeatReply::has_given_way`. Such a peer is the last choice as a successor.
     pub has_given_way: bool,
     /// Whether the next probe must wait for a reply. It matters only in `Probe`.
     pub paused: bool,
