@@ -120,3 +120,8 @@ def test_the_page_offers_no_first_lock_whose_lease_is_too_long(form: Form) -> No
     assert "lock" not in form.fill(restart_grace="10s")
     assert form.page.get_attribute("[name=max-lease]", "placeholder") == "10s"
     assert "lock" in form.fill(max_lease="1m")
+
+
+def test_the_pause_of_memory_mode_follows_a_longer_lease(form: Form) -> None:
+    form.fill(mode="memory", max_lease="5m")
+    assert form.page.get_attribute("[name=restart-grace]", "placeholder") == "5m"

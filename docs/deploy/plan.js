@@ -92,6 +92,8 @@ class Plan {
     this.isPublishedLocally = this.platform === "compose" && this.isLocal;
     this.allowsPlaintext = this.isLocal ? this.isPublishedLocally : Boolean(answers["allow-plaintext"]);
     this.usualGrace = this.isMemory || this.isExposed ? SERVER.usualLease : "0";
+    const maxLease = answers["max-lease"];
+    if (this.isMemory && maxLease && durationMs(maxLease) > durationMs(this.usualGrace)) this.usualGrace = maxLease;
     this.grace = answers["restart-grace"] || this.usualGrace;
     /** The default of --max-lease if the grace lowers it, or "". */
     this.usualMaxLease = this.isMemory && durationMs(this.grace) > 0 ? this.grace : "";
