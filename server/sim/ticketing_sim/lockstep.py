@@ -119,6 +119,7 @@ class LockstepRaft(Raft):
     compact = _repeated("compact")
     propose = _repeated("propose")
     transfer = _repeated("transfer")
+    give_way = _repeated("give_way")
     join = _repeated("join")
     leave = _repeated("leave")
     cluster_time = _repeated("cluster_time", is_query=True)

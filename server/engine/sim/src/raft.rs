@@ -201,6 +201,10 @@ impl PyRaft {
         guarded(|| self.0.transfer(now_ns, target))
     }
 
+    fn give_way(&mut self, now_ns: u64) -> PyResult<()> {
+        guarded(|| self.0.give_way(now_ns))
+    }
+
     fn join(&mut self, node: u64, slot: u8, now_ns: u64) -> PyResult<bool> {
         guarded(|| self.0.join(node, slot, now_ns))
     }
