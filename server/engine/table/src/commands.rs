@@ -585,8 +585,13 @@ impl Table {
     fn refuse_lease(&mut self, link: u32, op: Op, request_id: u64, lease_ms: u32) -> bool {
         self.counts.count(op, Answer::Error);
         if (1..=LEASE_MS_MAX).contains(&lease_ms) {
+            // A replica's checksum covers its replies, so only memory mode may change their words.
+            let cause = match self.term {
+                0 => ", the server's --max-lease",
+                _ => "",
+            };
             let text = format!(
-                "lease_ms must be 1 to {}, the server's --max-lease (got {lease_ms})",
+                "lease_ms must be 1 to {}{cause} (got {lease_ms})",
                 self.limits.max_lease_ms()
             );
             wire::error(
