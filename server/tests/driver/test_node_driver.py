@@ -62,7 +62,7 @@ def test_a_node_that_fails_says_nothing_more_and_ends(tmp_path: Path) -> None:
 def _always_use_snapshot_process(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the helper process even for small snapshots."""
     policy = SnapshotPolicy(copy_cost=-1)
-    monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
+    monkeypatch.setattr("ticketing_server.driver.open_node.snapshot_policy", lambda _: policy)
 
 
 def test_a_small_snapshot_takes_no_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -284,7 +284,7 @@ def test_a_backup_is_whole_although_the_stored_file_is_bad(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     policy = SnapshotPolicy(copy_cost=-1)
-    monkeypatch.setattr("ticketing_server.cluster.node.SnapshotPolicy", lambda: policy)
+    monkeypatch.setattr("ticketing_server.driver.open_node.snapshot_policy", lambda _: policy)
     folder = tmp_path / "data"
     with ServerThread(data_dir=str(folder), **ADMIN) as server:
         wait_until_ready(server)
