@@ -126,7 +126,8 @@ def headline(results: Sequence[Result]) -> list[str]:
         f"Compared with etcd, three nodes are {leads(many, lone)}. If each sync takes 2 ms longer,"
         f" as on a cloud disk, they are {on_slower_disk}.",
         "If eight callers compete for one key on three nodes, the longest wait is about"
-        f" {longest_wait(OURS)} ms, and with etcd about {longest_wait('etcd')} ms.",
+        f" {longest_wait(OURS)} ms, with ZooKeeper about {longest_wait('zookeeper')} ms, and with"
+        f" etcd about {longest_wait('etcd')} ms.",
         "Pipelining is a different load. With 3,200 requests in flight and an otherwise empty"
         f" table, three nodes serve about {rate} requests a second, and each uses at most"
         f" {mb} MB of memory.",

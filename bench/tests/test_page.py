@@ -91,7 +91,7 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "the longest wait is about 2.0 ms, and with etcd about 8.0 ms." in claims
+    assert "about 2.0 ms, with ZooKeeper about 8.0 ms, and with etcd about 8.0 ms." in claims
     assert "three nodes are 4.0 times as fast with 64 callers" in claims
     assert claims.index("serve about 4,000 pairs of lock and unlock") < claims.index("Pipelining")
     assert "serve about 4,000 requests a second, and each uses at most 0.25 MB" in claims
