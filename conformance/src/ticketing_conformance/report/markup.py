@@ -36,10 +36,19 @@ td a { color: inherit }
 .stream { table-layout: fixed }
 .stream td { overflow-wrap: anywhere }
 .stream th:first-child { width: 3rem }
-.stream th:nth-child(even) { width: 12rem }
+.stream th:nth-child(even) { width: min(12rem, 30vw) }
+.stream:has(th:nth-child(5)) { min-width: 46rem }
 .requirements td { overflow-wrap: anywhere }
-.requirements td:nth-child(3) { width: 35% }
-.requirements td:nth-child(-n+2) { overflow-wrap: normal; white-space: nowrap; width: 0 }
+@media (width >= 64rem) {
+  .requirements td:nth-child(3) { width: 35% }
+  .requirements td:nth-child(-n+2) { overflow-wrap: normal; white-space: nowrap; width: 0 } }
+@media (width < 64rem) {
+  .requirements tr { display: block; border-bottom: 1px solid var(--line); padding: .5rem 0 }
+  .requirements td { display: block; border: 0; padding: .1rem .3rem }
+  .requirements tr:first-child, .requirements td:empty { display: none }
+  .requirements td:nth-child(2), .requirements td:nth-child(4) { color: var(--quiet) }
+  .requirements td:nth-child(4)::before { content: "Tests that passed: " }
+  .requirements td:nth-child(5)::before { content: "Tests that failed: " } }
 .passed { color: var(--passed) }
 .failed { color: var(--failed); font-weight: 600 }
 .missing { color: var(--missing); font-weight: 600 }
