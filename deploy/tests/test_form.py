@@ -235,6 +235,20 @@ def test_helm_accepts_the_values(
     assert "ticketing.123.svc" in certified
 
 
+@pytest.mark.parametrize(
+    ("memory", "volume"), [("256MiB", "2Gi"), ("1.1GiB", "3Gi"), ("8GiB", "16Gi"), ("", "5Gi")]
+)
+def test_helm_gets_volumes_that_suit_the_memory(
+    form: Form, memory: str, volume: str, tmp_path: Path
+) -> None:
+    blocks = form.fill(mode="3", platform="helm", max_memory=memory)
+    (values := tmp_path / "values.yaml").write_text(blocks["values"])
+    documents = parse(render("ticketing", "ticketing", "--values", str(values)))
+    (nodes,) = of_kind("StatefulSet", documents)
+    (claim,) = nodes["spec"]["volumeClaimTemplates"]
+    assert claim["spec"]["resources"]["requests"]["storage"] == volume
+
+
 @pytest.mark.usefixtures("program")
 @pytest.mark.parametrize("mode", ["memory", "durable"])
 def test_each_team_gets_a_secret_for_its_own_keys(form: Form, mode: str, tmp_path: Path) -> None:

@@ -34,7 +34,7 @@ function hostField(slot) {
     usual: () => LOOPBACK,
     applies: (plan) => plan.hasHosts && slot < plan.size,
     check(text, plan) {
-      if (!hostOf(text) && pastedAnswers(text, slot, plan.size)) return "Press Enter to fill in the fields from this text.";
+      if (!hostOf(text) && answersInHost(text, slot, plan.size, false)) return "Press Enter to fill in the fields from this text.";
       const problem = text && checkHost(text);
       if (problem) return problem;
       const { host, machine } = plan.nodes[slot];

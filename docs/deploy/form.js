@@ -43,14 +43,15 @@ class FieldView {
   }
 
   get text() {
-    const isOn = (/** @type {Element} */ control) => control.matches(":checked, select, [type=text]");
-    return this.controls.find(isOn)?.value.trim() ?? "";
+    const isOn = (/** @type {Element} */ control) => control.matches(":checked, select:has(:checked), [type=text]");
+    return this.controls.find(isOn)?.value.trim() ?? (this.field.options ? REFUSED : "");
   }
 
-  /** Sets the answer. A field with options ignores any other text. */
+  /** Sets the answer. If it is none of the field's options, nothing is chosen. */
   set text(text) {
     const { type, options } = this.field;
-    if (options && !options.some(([value]) => value === text)) return;
+    // The default of a list has an empty value, and its name as its label.
+    if (type === "select") text = options?.find(([, label]) => label === text)?.[0] ?? text;
     for (const control of this.controls) {
       if (control instanceof HTMLSelectElement || type === "text") control.value = text;
       else control.checked = type === "radio" ? control.value === text : !["", "off", "false", "0"].includes(text);
@@ -62,10 +63,13 @@ class FieldView {
    * @param {Plan} plan
    */
   show(plan) {
-    const { applies, check, hint, usual } = this.field;
+    const { applies, check, hint, options, usual } = this.field;
     this.box.hidden = applies ? !applies(plan) : false;
     if (this.box.hidden) return "";
-    const problem = check?.(this.text, plan) ?? "";
+    const refusal = options
+      ? "The page's address has a choice that doesn't exist. Choose one of these."
+      : "The page's address doesn't keep an answer that was refused. Enter it again, or clear the field.";
+    const problem = this.text === REFUSED ? refusal : (check?.(this.text, plan) ?? "");
     this.problem.textContent = problem;
     this.hint.textContent = hint?.(plan) ?? "";
     for (const control of this.controls) {
@@ -158,11 +162,11 @@ function showForm(place) {
     }
   }
 
-  /** Refused text stays out of the address, because it may be a secret that was pasted by mistake. */
   function save() {
-    const changed = all.filter(({ field, text }) => text !== (field.initial ?? ""));
-    const { server } = answersOf(all);
-    saveAnswers({ server, ...answersOf(changed.filter(({ box, problem }) => !box.hidden && !problem.textContent)) });
+    const changed = all.filter(({ box, field, text }) => !box.hidden && text !== (field.initial ?? ""));
+    const answers = answersOf(changed);
+    for (const { field, problem } of changed) if (field.type === "text" && problem.textContent) answers[field.name] = REFUSED;
+    saveAnswers({ server: answersOf(all).server, ...answers });
   }
 
   function restore() {
@@ -173,18 +177,19 @@ function showForm(place) {
       view.text = saved[view.field.name];
       view.box.closest("details")?.setAttribute("open", "");
     }
-    for (const view of all) spread(view);
+    for (const view of all) spread(view, true);
     update();
   }
 
   /**
    * Moves the parts of a URL or a list from a host field into their own fields, and returns whether it did.
    * @param {FieldView | undefined} source
+   * @param {boolean} isPasted
    */
-  function spread(source) {
+  function spread(source, isPasted) {
     const slot = /^host-(\d)$/.exec(source?.field.name ?? "")?.[1];
     if (!source || !slot || hostOf(source.text)) return false;
-    const answers = pastedAnswers(source.text, Number(slot), new Plan(answersOf(all)).size);
+    const answers = answersInHost(source.text, Number(slot), new Plan(answersOf(all)).size, isPasted);
     if (!answers) return false;
     for (const view of all) if (view.field.name in answers) view.text = answers[view.field.name];
     return true;
@@ -192,9 +197,10 @@ function showForm(place) {
 
   /** @param {Event} event */
   function edited(event) {
-    // While someone is typing an address, its port or its last host may still be incomplete.
-    const isComplete = event.type === "change" || (event instanceof InputEvent && event.inputType.startsWith("insertFrom"));
-    const wasSpread = isComplete && spread(all.find(({ controls }) => controls[0] === event.target));
+    const isPasted = event instanceof InputEvent && event.inputType.startsWith("insertFrom");
+    // While someone is typing an address, its port may still be incomplete.
+    const isComplete = event.type === "change" || isPasted;
+    const wasSpread = isComplete && spread(all.find(({ controls }) => controls[0] === event.target), isPasted);
     // A click on a Copy button would be lost if leaving a field replaced the button.
     if (event.type === "change" && !wasSpread) return;
     update();

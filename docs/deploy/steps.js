@@ -266,6 +266,15 @@ function composeAdminStep(plan) {
 }
 
 /**
+ * Returns the disk space that docs/server.md asks for, and at least the chart's default.
+ * Without a limit on memory, that is the space for the default limits.
+ * @param {Plan} plan
+ */
+function volumeGib(plan) {
+  return plan.memory > 0 ? Math.max(2, Math.ceil((2 * plan.memory) / 2 ** 30)) : 5;
+}
+
+/**
  * @param {Plan} plan
  * @returns {Step[]}
  */
@@ -288,6 +297,7 @@ function helmSteps(plan) {
     ...(restartGrace && { restartGrace }),
     // The chart passes the limit on as --max-memory.
     ...(plan.memory > 0 && { resources: { limits: { memory: sizeText(plan.memory, "Mi") } } }),
+    storage: { size: `${volumeGib(plan)}Gi` },
     settings: variablesOf(settings),
   };
   /** @type {(name: string, files: object) => string[]} */

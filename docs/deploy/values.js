@@ -97,7 +97,7 @@ function isLoopback(host) {
 /** @param {string} text */
 function checkHost(text) {
   const host = hostOf(text);
-  if (!host) return "This must be an IP address, a name of letters, digits, dots and hyphens, host:port, a URL without a user, or a list of these for at most five nodes.";
+  if (!host) return "This must be one host: an IP address, a name of letters, digits, dots and hyphens, host:port, or a URL without a user. A list must be pasted, and name all three or five nodes.";
   if (host === "unix") return "The server would read this name as a Unix socket. Add its domain.";
   return host === "0.0.0.0" || host === "::" ? "This must be an address that clients can connect to." : "";
 }
