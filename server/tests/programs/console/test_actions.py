@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,16 +9,8 @@ import ticketing.sync
 from ticketing_conformance.polling import eventually
 
 from tests.patience import wait_until_ready
-from tests.programs.console.console_api import SECRET, get, post
+from tests.programs.console.console_api import get, post
 from tests.programs.servers import CONSOLE, Server, gauge, running_cluster
-
-
-@pytest.fixture
-def secret_file(tmp_path: Path) -> str:
-    path = tmp_path / "admin"
-    path.write_text(f"ops {SECRET}\n")
-    path.chmod(0o600)
-    return str(path)
 
 
 def test_a_ticket_is_ended_with_its_token_and_a_reason(

@@ -3,46 +3,38 @@
 from __future__ import annotations
 
 import re
-import shutil
-from collections.abc import Iterator
 from pathlib import Path
 from struct import pack
 from typing import Any
 
 import pytest
 import ticketing.sync
-from ticketing_conformance.polling import WAIT_S, eventually
+from ticketing_conformance.polling import eventually
 from ticketing_server.driver.logger import escape, readable
 from ticketing_server.protocol import constants_gen as c
 
 from tests.plain_client import PlainClient
+from tests.programs.console.browser_page import (
+    BrowserPage,
+    faults,
+    patient_server,
+    rows,
+    same_page,
+    sync_api,
+)
+from tests.programs.console.console_api import SECRET
 from tests.programs.locks_in_use import locks_in_use
-from tests.programs.marks import only_ticketingd
 from tests.programs.servers import CONSOLE, Server, running_cluster, state
 
 pytestmark = pytest.mark.slow
-same_page = only_ticketingd("Other tests show that both servers have the same files and data.")
 
-CHROMIUM = shutil.which("chromium")
-SECRET = "secret-of-the-console-tests"
 EVIL_KEY = b"<img src=x onerror=document.title='owned'>"
 EVIL_LABEL = "<script>document.title='owned'</script>;go/1"
-TITLES = {
-    "": "Overview",
-    "keys": "Keys",
-    "keys/orders%2F42": "orders/42",
-    "cluster": "Cluster",
-}
 SHARED_KEY = "orders/42"
 HOLDER_NAMES = ["請求 サービス", "<img src=x>\u202e\u00adx", "שירות חיוב", "müller-café"]
 HELD, WAITERS = 10_000, 1_000
-PATIENCE_MS = 1_000 * WAIT_S
 PAGE_PIXELS_MAX = 6_500
 
-if CHROMIUM is None:
-    pytest.skip("no chromium in PATH (Debian: apt-get install chromium)", allow_module_level=True)
-sync_api = pytest.importorskip("playwright.sync_api", reason="playwright is not installed")
-axe = pytest.importorskip("axe_playwright_python.sync_playwright", reason="axe is not installed")
 KNOWS_ITS_PLACE = """() => {
     const text = (name) => document.querySelector(name).innerText;
     const canEnd = document.querySelector("[data-do=release]") !== null;
@@ -65,74 +57,6 @@ READ_OUT = """() => [...document.querySelectorAll("[role=status]")].map((region)
 
 Screen readers announce this text whenever it changes.
 """
-sync_api.expect.set_options(timeout=PATIENCE_MS)
-
-
-@pytest.fixture(scope="module")
-def browser() -> Iterator[Any]:
-    with sync_api.sync_playwright() as playwright:
-        running = playwright.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
-        yield running
-        running.close()
-
-
-def patient_server(program: list[str], **settings: str) -> Server:
-    """Return a server that keeps the tests' silent clients connected while a browser loads."""
-    return Server(program, **CONSOLE, keepalive="1h", **settings)
-
-
-class BrowserPage:
-    """A browser page and the errors that occurred on it."""
-
-    def __init__(self, browser: Any, url: str, width: int = 1440, scheme: str = "light") -> None:
-        self.context = browser.new_context(
-            viewport={"width": width, "height": 900}, color_scheme=scheme
-        )
-        self.context.set_default_timeout(PATIENCE_MS)
-        self.page = self.context.new_page()
-        self.problems: list[str] = []
-        self.requested: set[str] = set()
-        self.page.on("console", lambda message: self.problems.append(message.text))
-        self.page.on("pageerror", lambda error: self.problems.append(str(error)))
-        self.page.on("request", lambda request: self.requested.add(request.url))
-        self.url = url
-
-    def show(self, view: str) -> Any:
-        """Open a view, wait until it has data, and return the page."""
-        self.page.goto(f"{self.url}/#/{view}")
-        title = TITLES[view]
-        self.page.wait_for_function("title => document.title === `${title} · Ticketing`", arg=title)
-        return self.page
-
-    def close(self) -> None:
-        assert self.problems == []
-        assert all(url.startswith(self.url) for url in self.requested)
-        self.context.close()
-
-
-def rows(page: Any) -> dict[str, str]:
-    """Return the text of each row in the first table, indexed by key."""
-    script = "rows => rows.map(row => [row.dataset.key, row.innerText.replace(/\\s+/g, ' ')])"
-    return dict(page.locator("table").first.locator("tbody tr").evaluate_all(script))
-
-
-def faults(page: Any) -> list[str]:
-    """Return the accessibility violations that axe rates as serious or critical."""
-    found = axe.Axe().run(page).response["violations"]
-    return [
-        f"{fault['id']}: {node['html']}"
-        for fault in found
-        if fault["impact"] in ("serious", "critical")
-        for node in fault["nodes"]
-    ]
-
-
-@pytest.fixture
-def secret_file(tmp_path: Path) -> str:
-    path = tmp_path / "admin"
-    path.write_text(SECRET)
-    path.chmod(0o600)
-    return str(path)
 
 
 @same_page
