@@ -20,7 +20,7 @@ export function confirm(action, done) {
   const cancel = h("button", { type: "button" }, "Cancel");
   const form = h("form", {},
     h("h2", { id: "dialog-title" }, action.title),
-    h("p", {}, action.text),
+    h("p", { "aria-live": "polite", "data-path": action.path }, action.text),
     choice && h("label", {}, "New leader", choice),
     h("label", {}, "Reason", reason),
     h("label", {}, "Secret of an administrator", password),
@@ -74,17 +74,34 @@ export function transfer({ node }) {
   };
 }
 
+function withoutThisNode({ slot, members }) {
+  const voters = members.filter((member) => member.kind === "voter");
+  const size = voters.length;
+  const needed = Math.floor(size / 2) + 1;
+  const left = voters.filter((member) => member.up && member.slot !== slot).length;
+  if (left >= needed) return "If it leads, another node takes over first. Clients go on with the other nodes.";
+  // Nodes that are cut off from this one may have a majority of their own.
+  if (!size || voters.filter((member) => !member.up).length >= needed) return "This node reaches too few other nodes to know whether the cluster works without it.";
+  return `This stops the cluster. It needs ${needed} of its ${plural(size, "node")}, and ${left ? `only ${left}` : "none"} would be left. Clients can't acquire keys until enough nodes are back.`;
+}
+
 export function drain({ mode, node }) {
   return {
     path: "drain",
     parameters: {},
     title: mode === "cluster" ? `Shut down node ${node.slot}?` : "Shut down this server?",
     text: {
-      cluster: "If it leads, another node takes over first. Clients go on with the other nodes.",
+      cluster: mode === "cluster" && withoutThisNode(node),
       durable: "Clients can't acquire keys until the server runs again. Tickets and queues are kept on disk.",
       memory: "Clients can't acquire keys until the server runs again. All tickets and queues are lost.",
     }[mode],
     button: "Shut down",
     isDanger: true,
   };
+}
+
+// Keeps the text of an open "Shut down" dialog true while nodes come and go.
+export function updateDrain(server) {
+  const text = dialog.querySelector("[data-path=drain]");
+  if (text) update(text, document.createTextNode(drain(server).text));
 }

@@ -81,6 +81,7 @@ function draw(to) {
     cluster: () => views.cluster(server),
   }[to.view]();
   update($("view"), content);
+  actions.updateDrain(server);
   const { node, mode } = server;
   const nodes = mode === "cluster" ? "Cluster" : "Server";
   document.querySelector("[data-view=cluster]").textContent = nodes;
