@@ -47,8 +47,8 @@ def test_rates_and_waits_come_from_the_differences() -> None:
     assert fields["requests_per_s"] == [10.0, 0.0]
     assert fields["grants_per_s"] == [0.0, 2.0]
     assert fields["tickets"] == [3, 0]
-    assert fields["wait_p50_s"] == [None, 0.5]
-    assert fields["wait_p99_s"] == [None, 0.99]
+    assert fields["wait_p50_s"] == [None, (0, 1)]
+    assert fields["wait_p99_s"] == [None, (0, 1)]
 
 
 def test_a_restarted_counter_leaves_a_gap() -> None:
@@ -83,12 +83,15 @@ def test_lines_are_calculated_once_for_each_sample() -> None:
     ("counts", "share", "expected"),
     [
         ([0, 0, 0], 0.5, None),
-        ([4, 0, 0], 0.5, 0.5),
-        ([0, 4, 0], 0.25, 1.25),
-        ([1, 1, 2], 0.99, 2.0),
+        ([4, 0, 0], 0.5, (0, 1)),
+        ([0, 4, 0], 0.25, (1, 2)),
+        ([0, 99, 1], 0.99, (1, 2)),
+        ([1, 1, 2], 0.99, (2, None)),
     ],
 )
-def test_quantiles(counts: list[int], share: float, expected: float | None) -> None:
+def test_quantiles(
+    counts: list[int], share: float, expected: tuple[int, int | None] | None
+) -> None:
     assert quantile((SECOND, 2 * SECOND), counts, share) == expected
 
 

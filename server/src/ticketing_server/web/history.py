@@ -65,7 +65,7 @@ class History:
         """Return one list per chart series, oldest value first.
 
         Unknown values are None. A wait time is unknown if nobody waited, and a rate is unknown if
-        the counters were reset.
+        the counters were reset. A wait time is a pair of bounds; see `quantile`.
         """
         if self._fields is None:
             self._fields = self._calculate()
@@ -98,20 +98,21 @@ def _rate(samples: Sequence[Sample], at: int, name: str) -> float | None:
     return round(count / seconds, 2) if count >= 0 and seconds > 0 else None
 
 
-def quantile(bounds_ns: Sequence[int], counts: Sequence[int], share: float) -> float | None:
-    """Estimate a quantile, in seconds, from histogram buckets.
+def quantile(
+    bounds_ns: Sequence[int], counts: Sequence[int], share: float
+) -> tuple[float, float | None] | None:
+    """Return the bounds, in seconds, of the histogram's bucket that contains a quantile.
 
-    Return None if the histogram is empty. The result is capped at the highest bucket bound.
+    Return None if the histogram is empty. The last bucket's upper bound is None.
     """
     total = sum(counts)
     if total <= 0 or min(counts) < 0:
         return None
-    wanted = share * total
     below = 0
-    lower_ns = 0
+    lower_s = 0.0
     for bound_ns, count in zip(bounds_ns, counts, strict=False):
-        if count and below + count >= wanted:
-            return round((lower_ns + (bound_ns - lower_ns) * (wanted - below) / count) / 1e9, 6)
         below += count
-        lower_ns = bound_ns
-    return lower_ns / 1e9
+        if below >= share * total:
+            return lower_s, bound_ns / 1e9
+        lower_s = bound_ns / 1e9
+    return lower_s, None

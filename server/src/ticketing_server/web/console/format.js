@@ -30,6 +30,28 @@ export function duration(seconds) {
   return `${Math.floor(whole / size)} ${name}${more ? ` ${more} ${rest[0]}` : ""}`;
 }
 
+// Writes a bound of a histogram's bucket without rounding it. Returns the number and the unit.
+function bound(seconds) {
+  if (seconds < 1) return [Math.round(seconds * 1e6) / 1000, "ms"];
+  return seconds < 60 ? [seconds, "s"] : [seconds / 60, "min"];
+}
+
+// Writes a bucket, such as "1–5 min". The last bucket has no upper bound.
+export function bucket(bounds) {
+  if (!bounds) return NONE;
+  const [lower, upper] = bounds;
+  if (upper === null) return `> ${bound(lower).join(" ")}`;
+  const to = bound(upper);
+  if (lower === 0) return `≤ ${to.join(" ")}`;
+  const [from, unit] = bound(lower);
+  return `${from}${unit === to[1] ? "" : ` ${unit}`}–${to.join(" ")}`;
+}
+
+// Says what the bucket of the 99th percentile proves.
+export function percentile99([lower, upper]) {
+  return upper === null ? `at least 1 % over ${bound(lower).join(" ")}` : `99 % within ${bound(upper).join(" ")}`;
+}
+
 // Invisible characters and unusual spaces. A joiner is fine inside a word that may need it.
 const DECEPTIVE = /(?<=[^ -~])[\u200c\u200d](?=[^ -~])|((?! )[\p{Cf}\p{Zs}])/gu;
 const escaped = (character) => encodeURIComponent(character).toLowerCase().replaceAll("%", "\\x");

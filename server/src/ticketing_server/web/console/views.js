@@ -2,7 +2,7 @@
 
 import { chart } from "./chart.js";
 import { h } from "./dom.js";
-import { NONE, client, count, duration, plural, readable, sharing } from "./format.js";
+import { NONE, bucket, client, count, duration, percentile99, plural, readable, sharing } from "./format.js";
 import { clientName, empty, facts, keyLink, keyTable, pager, sharers, table } from "./parts.js";
 
 const last = (values) => values.at(-1) ?? null;
@@ -15,6 +15,15 @@ function figure(title, value, unit, more, drawing, marks = []) {
     h("p", { class: "value" }, value, h("small", {}, " ", first, unit)),
     h("p", { class: "dim more" }, second, more),
     drawing);
+}
+
+// The server knows only the bucket of each percentile, so the lines show the buckets' upper bounds.
+function waits({ wait_p50_s: medians, wait_p99_s: slowest, interval_s }) {
+  const line = (buckets, kind) => ({ values: buckets.map((bounds) => bounds && (bounds[1] ?? bounds[0])), kind });
+  const unbounded = slowest.find((bounds) => bounds?.[1] === null);
+  const highest = (top) => bucket(unbounded ?? [0, top]);
+  return figure("Wait for a key", bucket(last(medians)), "median", last(slowest) ? percentile99(last(slowest)) : "no waiter granted lately",
+    chart([line(slowest, "main"), line(medians, "second")], "Wait for a key, 99th percentile", highest, interval_s), ["second", "main"]);
 }
 
 // The server remembers lists of keys that take it long to make.
@@ -35,8 +44,7 @@ export function overview(server, { keys, age_s }) {
     h("div", { class: "figures" },
       figure("Requests", count(last(history.requests_per_s)), "per second", `${count(last(history.grants_per_s))} grants per second`,
         chart([{ values: history.requests_per_s, kind: "main" }, { values: history.grants_per_s, kind: "second" }], "Requests per second", count, history.interval_s), ["main", "second"]),
-      figure("Wait for a key", duration(last(history.wait_p50_s)), "median", `99 % below ${duration(last(history.wait_p99_s))}`,
-        chart([{ values: history.wait_p99_s, kind: "main" }, { values: history.wait_p50_s, kind: "second" }], "Wait for a key, 99th percentile", duration, history.interval_s), ["second", "main"]),
+      waits(history),
       figure("Tickets", count(server.tickets), "held", ticketsNote(server),
         chart([{ values: history.tickets, kind: "main" }], "Held tickets", count, history.interval_s)),
       figure("Waiters", count(server.waiters), "in queues", `longest queue: ${count(server.longest_queue)}`,
@@ -194,7 +202,7 @@ export function cluster(server) {
         ["Mode", { memory: "memory: a restart forgets all tickets", durable: "durable: tickets are on disk", cluster: "cluster" }[mode]],
         ["Running for", duration(server.uptime_s)],
         ["Longest delay of a timer", duration(server.loop_lag_s)],
-        node && ["Time to sync the disk", server.sync_p99_s === null ? "nothing written yet" : `99 % below ${duration(server.sync_p99_s)}`],
+        node && ["Time to sync the disk", server.sync_p99_s === null ? "nothing written yet" : percentile99(server.sync_p99_s)],
         isCluster && ["Term", count(node.term)],
         node && ["Log entries applied", `${count(node.applied)} of ${count(node.commit)}`],
         isCluster && ["Cluster", h("code", {}, node.cluster_id || "none yet")],
