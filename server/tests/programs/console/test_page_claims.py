@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import ticketing.sync
 from ticketing_server.dispatcher.interface import Counters
 from ticketing_server.table.python.counts import new_histogram
 from ticketing_server.web.history import INTERVAL_S, History
@@ -104,4 +105,21 @@ def test_the_time_to_sync_is_a_bound_of_a_bucket(
         expect(
             opened.page.locator(".facts div", has_text="Time to sync").locator("dd")
         ).to_have_text(re.compile(f"^(99 % within ({bounds})|at least 1 % over 1 s)$"))
+        opened.close()
+
+
+def test_a_page_of_keys_that_empties_leads_back(
+    program: list[str], browser: Any, tmp_path: Path
+) -> None:
+    with patient_server(program) as server, ticketing.sync.connect(server.url) as client:
+        tickets = [client.acquire(f"key-{number:02}", lease=3_600) for number in range(51)]
+        opened = BrowserPage(browser, server.http_url)
+        page = opened.show("keys")
+        page.get_by_role("button", name="Next").click()
+        expect(page.locator(".pager")).to_contain_text("51–51 of 51")
+        tickets[50].release()
+        expect(page.locator(".empty")).to_contain_text("No keys are left on this page")
+        page.screenshot(path=tmp_path / "empty-page.png")
+        page.get_by_role("button", name="Previous").click()
+        expect(page.locator("tbody tr")).to_have_count(50)
         opened.close()

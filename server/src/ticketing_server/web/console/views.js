@@ -56,17 +56,21 @@ export function overview(server, { keys, age_s }) {
   ];
 }
 
+function noKeys(matching, text) {
+  if (matching) return empty("No keys are left on this page", "The keys in use are on the previous pages.");
+  if (text) return empty("No key matches", "The search looks for this text in keys and in the names of connected clients, and distinguishes upper and lower case.");
+  return empty("No keys are in use", "A key appears here while a client holds it or waits for it.");
+}
+
 export function keys(server, data, text) {
   const { keys: rows, matching, passed, after, age_s } = data;
   return [
     // Screen readers read out only how many keys a search has found. The rest changes all the time.
     h("p", { class: "dim count" }, h("span", { role: "status" }, text && `${plural(matching, "key")} with “${text}” in the key or in a client's name`),
       !text && `${plural(matching, "key")}, longest queues first`, asOf(age_s)),
-    rows.length
-      ? h("section", { class: "card list" }, keyTable("Keys", rows, server.grants_paused), pager({ passed, shown: rows.length, total: matching, noun: "keys", hasMore: after !== null }))
-      : h("section", { class: "card list" }, text
-        ? empty("No key matches", "The search looks for this text in keys and in the names of connected clients, and distinguishes upper and lower case.")
-        : empty("No keys are in use", "A key appears here while a client holds it or waits for it.")),
+    h("section", { class: "card list" },
+      rows.length ? keyTable("Keys", rows, server.grants_paused) : noKeys(matching, text),
+      pager({ passed, shown: rows.length, total: matching, noun: "keys", hasMore: after !== null })),
   ];
 }
 
