@@ -19,6 +19,7 @@ from tests.programs.console.browser_page import (
     same_page,
     sync_api,
 )
+from tests.programs.console.console_api import SECRET
 from tests.programs.servers import CONSOLE, running_cluster
 
 pytestmark = pytest.mark.slow
@@ -122,4 +123,111 @@ def test_a_page_of_keys_that_empties_leads_back(
         page.screenshot(path=tmp_path / "empty-page.png")
         page.get_by_role("button", name="Previous").click()
         expect(page.locator("tbody tr")).to_have_count(50)
+        opened.close()
+
+
+@same_page
+def test_a_refusal_dims_the_old_data(program: list[str], browser: Any, tmp_path: Path) -> None:
+    with patient_server(program) as server:
+        opened = BrowserPage(browser, server.http_url)
+        page = opened.show("")
+        page.route("**/console/overview*", lambda route: route.fulfill(status=403, body="Refused."))
+        expect(page.locator("#notices")).to_contain_text("Refused. What you see is")
+        expect(page.locator("#view")).to_have_css("opacity", "0.45")
+        page.screenshot(path=tmp_path / "refused.png")
+        page.unroute_all(behavior="wait")
+        expect(page.locator("#view")).to_have_css("opacity", "1")
+        opened.problems = [text for text in opened.problems if "403" not in text]
+        opened.close()
+
+
+def submit_end_ticket(page: Any, secret: str) -> None:
+    page.get_by_role("button", name="End ticket").click()
+    page.get_by_label("Reason").fill("it hangs")
+    page.get_by_label("Secret").fill(secret)
+    page.keyboard.press("Enter")
+
+
+@same_page
+def test_a_secret_that_no_header_can_carry_is_wrong(
+    program: list[str], browser: Any, secret_file: str, tmp_path: Path
+) -> None:
+    with (
+        patient_server(program, admin_secret_file=secret_file) as server,
+        PlainClient(server.address) as holder,
+    ):
+        holder.hold(b"orders/42")
+        opened = BrowserPage(browser, server.http_url)
+        page = opened.show("keys/orders%2F42")
+        submit_end_ticket(page, f"“{SECRET}”")
+        expect(page.get_by_role("alert")).to_contain_text("This secret is wrong")
+        page.screenshot(path=tmp_path / "secret.png")
+        opened.close()
+
+
+@same_page
+def test_a_token_that_no_header_can_carry_is_wrong(
+    program: list[str], browser: Any, tmp_path: Path
+) -> None:
+    (token := tmp_path / "token").write_text("0123456789abcdef")
+    with patient_server(program, http_token_file=str(token)) as server:
+        opened = BrowserPage(browser, server.http_url)
+        opened.page.goto(server.http_url)
+        opened.page.get_by_label("Token").fill("пароль")
+        opened.page.keyboard.press("Enter")
+        expect(opened.page.locator("#notices")).to_have_text("This token is wrong.")
+        opened.problems = [text for text in opened.problems if "401" not in text]
+        opened.close()
+
+
+@same_page
+@pytest.mark.parametrize(
+    ("secret", "outcome"),
+    [(SECRET, "The ticket for orders/42 has ended."), ("not-the-secret", "“End ticket” failed.")],
+    ids=["succeeds", "fails"],
+)
+def test_closing_a_pending_action_says_that_it_may_take_effect(
+    program: list[str], browser: Any, secret_file: str, tmp_path: Path, secret: str, outcome: str
+) -> None:
+    with (
+        patient_server(program, admin_secret_file=secret_file) as server,
+        PlainClient(server.address) as holder,
+    ):
+        holder.hold(b"orders/42")
+        opened = BrowserPage(browser, server.http_url)
+        page = opened.show("keys/orders%2F42")
+        pending: list[Any] = []
+        page.route("**/console/release*", lambda route: pending.append(route))
+        submit_end_ticket(page, secret)
+        dialog, notices = page.get_by_role("dialog"), page.locator("#notices")
+        expect(dialog).to_contain_text("even if you close this dialog")
+        page.screenshot(path=tmp_path / "pending.png")
+        dialog.get_by_role("button", name="Close").click()
+        expect(notices).to_contain_text("may still take effect")
+        page.screenshot(path=tmp_path / "closed.png")
+        # The late answer must leave the next dialog open.
+        page.get_by_role("button", name="End ticket").click()
+        pending[0].continue_()
+        expect(notices).to_contain_text(outcome)
+        expect(notices).not_to_contain_text("may still take effect")
+        expect(dialog).to_be_visible()
+        opened.problems = [text for text in opened.problems if "401" not in text]
+        opened.close()
+
+
+@same_page
+def test_an_action_without_an_answer_may_have_taken_effect(
+    program: list[str], browser: Any, secret_file: str
+) -> None:
+    with (
+        patient_server(program, admin_secret_file=secret_file) as server,
+        PlainClient(server.address) as holder,
+    ):
+        holder.hold(b"orders/42")
+        opened = BrowserPage(browser, server.http_url)
+        page = opened.show("keys/orders%2F42")
+        page.route("**/console/release*", lambda route: route.abort())
+        submit_end_ticket(page, SECRET)
+        expect(page.get_by_role("alert")).to_contain_text("may or may not have taken effect")
+        opened.problems = [text for text in opened.problems if "ERR_FAILED" not in text]
         opened.close()

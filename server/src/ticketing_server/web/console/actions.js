@@ -8,9 +8,10 @@ const dialog = document.getElementById("dialog");
 // The secret is only remembered until the page is closed.
 let secret = "";
 
-// `action` is { path, title, text, button, parameters, choices }. Calls `done` with the server's
-// answer when the action has been carried out.
-export function confirm(action, done) {
+// `action` is { path, title, text, button, parameters, choices }. Calls `report` with the text and the
+// kind of a notice, if there is news of the action that the dialog can't show.
+export function confirm(action, report) {
+  const progress = h("p", { class: "warning", role: "status" });
   const error = h("p", { class: "error", role: "alert" });
   const reason = h("input", { name: "reason", required: true, maxlength: 200, autocomplete: "off", placeholder: "Appears in the server's log" });
   const password = h("input", { name: "secret", type: "password", required: true, autocomplete: "off" });
@@ -24,23 +25,39 @@ export function confirm(action, done) {
     choice && h("label", {}, "New leader", choice),
     h("label", {}, "Reason", reason),
     h("label", {}, "Secret of an administrator", password),
+    progress,
     error,
     h("div", { class: "buttons" }, cancel, submit));
   cancel.addEventListener("click", () => dialog.close());
+  const isOpen = () => dialog.open && form.isConnected;
+  const reportPending = () => report(`“${action.button}” was sent and may still take effect. The server hasn't answered yet.`, "pending");
+  function setPending(isPending) {
+    submit.disabled = isPending;
+    cancel.textContent = isPending ? "Close" : "Cancel";
+    progress.textContent = isPending ? "Waiting for the server. The request may take effect even if you close this dialog." : "";
+    if (isPending) dialog.addEventListener("close", reportPending, { once: true });
+    else dialog.removeEventListener("close", reportPending);
+  }
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
-    submit.disabled = true;
+    error.textContent = "";
+    setPending(true);
     const parameters = { ...action.parameters, reason: reason.value, ...(choice && { slot: choice.value }) };
     try {
       const answer = await act(action.path, parameters, password.value);
       secret = password.value;
-      dialog.close();
-      done(answer);
+      if (isOpen()) dialog.close();
+      report(answer, "good");
     } catch (failure) {
-      update(error, document.createTextNode(failure.status ? failure.message : "The server doesn't answer."));
-      if (failure.status === 401) password.select();
+      const unknown = `The server doesn't answer. “${action.button}” may or may not have taken effect.`;
+      if (isOpen()) {
+        error.textContent = failure.status ? failure.message : unknown;
+        if (failure.status === 401) password.select();
+      } else {
+        report(failure.status ? `“${action.button}” failed. ${failure.message}` : unknown, "bad");
+      }
     }
-    submit.disabled = false;
+    setPending(false);
   });
   dialog.replaceChildren(form);
   dialog.showModal();

@@ -23,7 +23,9 @@ let shown = null;
 let run = 0;
 let timer = 0;
 let answeredAt = 0;
-let message = "";
+let problem = "";
+let message = null;
+let messageTimer = 0;
 let hasToken = false;
 
 // Some programs decode links or cut them off, and people type them. A key can then be as it is.
@@ -96,7 +98,7 @@ function draw(to) {
   notify("");
 }
 
-// Says that the server doesn't answer, and dims what may be out of date.
+// Says why there is no new data, and dims what may be out of date.
 function fail(error) {
   if (error instanceof Refused && error.status === 401) {
     $("token-form").hidden = false;
@@ -105,24 +107,27 @@ function fail(error) {
     notify(hasToken ? "This token is wrong." : "");
     return;
   }
-  if (error instanceof Refused) {
-    if (!server) update($("view"));
-    notify(error.message);
-    return;
-  }
-  const since = answeredAt > 0 && ` What you see is ${duration((Date.now() - answeredAt) / 1000)} old.`;
-  // Screen readers don't read out again how old it is each time that this changes.
-  notify(["The server doesn't answer.", since && h("span", { "aria-live": "off" }, since)], true);
+  const isRefused = error instanceof Refused;
+  if (isRefused && !server) update($("view"));
+  const age = answeredAt > 0 && ` What you see is ${duration((Date.now() - answeredAt) / 1000)} old.`;
+  notify(isRefused ? error.message : "The server doesn't answer.", age);
 }
 
-function notify(problem, isStale = false) {
-  document.body.classList.toggle("stale", isStale);
+// `age` says how old the data on the page is, if it is out of date.
+function notify(text, age = false) {
+  problem = text && { text, age };
+  document.body.classList.toggle("stale", Boolean(age));
+  drawNotices();
+}
+
+function drawNotices() {
   const isPartial = server && !server.knows_clients && !problem;
   update($("notices"),
-    problem && h("p", { class: "notice bad" }, problem),
+    // Screen readers don't read out the age again each time that it changes.
+    problem && h("p", { class: "notice bad" }, problem.text, problem.age && h("span", { "aria-live": "off" }, problem.age)),
     // The other views say it in their heading. Screen readers don't repeat it as the time runs down.
     !problem && server?.grants_paused && route().view.startsWith("key") && h("p", { class: "notice bad", "aria-live": "off" }, server.grants_paused.text),
-    message && h("p", { class: "notice good" }, message),
+    message && h("p", { class: `notice ${message.kind}` }, message.text),
     isPartial && h("p", { class: "notice" }, partial(server.node)));
 }
 
@@ -145,11 +150,16 @@ function partial({ leader_slot: leader, leader_console: announced, members }) {
   return [`${text} Its console is usually at `, link(`${location.protocol}//${host}${location.port && `:${location.port}`}/`), "."];
 }
 
-function show(answer) {
-  message = answer;
-  setTimeout(() => {
-    message = "";
-  }, MESSAGE_MS);
+// Shows news of an action. `kind` is "good", "bad" or "pending". The last stays until it is replaced.
+function show(text, kind) {
+  message = { text, kind };
+  clearTimeout(messageTimer);
+  if (kind !== "pending") {
+    messageTimer = setTimeout(() => {
+      message = null;
+    }, MESSAGE_MS);
+  }
+  drawNotices();
   refresh();
 }
 

@@ -17,6 +17,8 @@ export function setToken(value) {
 }
 
 async function send(path, parameters, options, secret) {
+  // The server has only ASCII secrets, and `fetch` would fail as if the server didn't answer.
+  if (/[^\t -~]/.test(secret)) throw new Refused(401, "This secret is wrong: a secret has only ASCII letters, digits and punctuation.");
   const query = new URLSearchParams(parameters);
   const answer = await fetch(`console/${path}?${query}`, {
     ...options,
