@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 import ticketing.sync
+from ticketing_conformance.polling import eventually
 from ticketing_server.dispatcher.interface import Counters
 from ticketing_server.table.python.counts import new_histogram
 from ticketing_server.web.history import INTERVAL_S, History
@@ -19,7 +20,8 @@ from tests.programs.console.browser_page import (
     same_page,
     sync_api,
 )
-from tests.programs.console.console_api import SECRET
+from tests.programs.console.console_api import SECRET, post
+from tests.programs.locks_in_use import locks_in_use
 from tests.programs.servers import CONSOLE, running_cluster
 
 pytestmark = pytest.mark.slow
@@ -230,4 +232,28 @@ def test_an_action_without_an_answer_may_have_taken_effect(
         submit_end_ticket(page, SECRET)
         expect(page.get_by_role("alert")).to_contain_text("may or may not have taken effect")
         opened.problems = [text for text in opened.problems if "ERR_FAILED" not in text]
+        opened.close()
+
+
+@same_page
+def test_a_wait_is_a_lower_bound_after_a_change_of_leader(
+    program: list[str], browser: Any, secret_file: str, tmp_path: Path
+) -> None:
+    with (
+        running_cluster(program, **CONSOLE, admin_secret_file=secret_file) as cluster,
+        locks_in_use(cluster.url, {"orders/42": "holder"}, [("waiter", "orders/42")]),
+    ):
+        old = cluster.leader(unanimous=True)
+        assert post(cluster.nodes[old], "transfer", reason="a test")[0] == 200
+        eventually(lambda: cluster.leader(unanimous=True) != old, "another node leads")
+        opened = BrowserPage(browser, cluster.leading().http_url)
+        page = opened.show("")
+        expect(page.locator(".foot")).to_contain_text("waiter has been waiting for at least")
+        assert page.locator("td[data-title='Oldest wait']").inner_text().startswith("≥ ")
+        page.screenshot(path=tmp_path / "overview.png")
+        page = opened.show("keys/orders%2F42")
+        expect(page.locator("td[data-title='Waiting for']")).to_contain_text("≥ ")
+        for width in (1440, 375):
+            page.set_viewport_size({"width": width, "height": 900})
+            page.screenshot(path=tmp_path / f"queue-{width}.png")
         opened.close()

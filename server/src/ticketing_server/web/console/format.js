@@ -30,6 +30,10 @@ export function duration(seconds) {
   return `${Math.floor(whole / size)} ${name}${more ? ` ${more} ${rest[0]}` : ""}`;
 }
 
+// Writes a waiter's time, to follow "at least". The server counts it from the client's last
+// reconnection, such as after a change of leader.
+export const lowerBound = (seconds) => (seconds < 0.001 ? "0 ms" : duration(seconds));
+
 // Writes a bound of a histogram's bucket without rounding it. Returns the number and the unit.
 function bound(seconds) {
   if (seconds < 1) return [Math.round(seconds * 1e6) / 1000, "ms"];

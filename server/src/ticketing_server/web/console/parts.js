@@ -1,7 +1,7 @@
 // The parts that several views share.
 
 import { h } from "./dom.js";
-import { NONE, client, count, duration, plural, readable } from "./format.js";
+import { NONE, client, count, duration, lowerBound, plural, readable } from "./format.js";
 
 export const keyHash = (key) => `#/keys/${encodeURIComponent(readable(key))}`;
 
@@ -51,7 +51,7 @@ export function keyTable(label, keys, isPaused) {
       ticket ? duration(ticket.held_s) : NONE,
       ticket ? duration(ticket.left_s) : NONE,
       waiters ? h("span", { class: "waiting" }, count(waiters)) : h("span", { class: "dim" }, "0"),
-      duration(waited_s),
+      waited_s === null ? NONE : `≥ ${lowerBound(waited_s)}`,
     ],
   })));
 }

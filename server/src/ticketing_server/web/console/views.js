@@ -2,7 +2,7 @@
 
 import { chart } from "./chart.js";
 import { h } from "./dom.js";
-import { NONE, bucket, client, count, duration, percentile99, plural, readable, sharing } from "./format.js";
+import { NONE, bucket, client, count, duration, lowerBound, percentile99, plural, readable, sharing } from "./format.js";
 import { clientName, empty, facts, keyLink, keyTable, pager, sharers, table } from "./parts.js";
 
 const last = (values) => values.at(-1) ?? null;
@@ -52,7 +52,7 @@ export function overview(server, { keys, age_s }) {
     h("section", { class: "card list" },
       h("div", { class: "head" }, h("h2", {}, "Longest queues", asOf(age_s)), h("a", { href: "#/keys" }, "All keys")),
       queued.length ? keyTable("Longest queues", queued, server.grants_paused) : empty("Nobody is waiting", "As soon as clients wait for a key, you can see here who holds it."),
-      oldest && h("p", { class: "foot" }, "Longest wait: ", h("strong", { dir: "auto" }, client(oldest).name), ` has been waiting for ${duration(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
+      oldest && h("p", { class: "foot" }, "Longest wait: ", h("strong", { dir: "auto" }, client(oldest).name), ` has been waiting for at least ${lowerBound(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
   ];
 }
 
@@ -150,7 +150,7 @@ export function key(server, data, passed, holdersPassed) {
         cells: [
           count(passed + place + 1),
           [clientName(waiter), hasLimits && h("span", { class: "tag shared" }, sharing(waiter)), AWAY[waiter.state] && h("span", { class: "tag bad" }, AWAY[waiter.state]), waiter.keys.length > 1 && h("span", { class: "dim" }, ` needs ${waiter.keys.length} keys`)],
-          duration(waiter.waited_s),
+          `≥ ${lowerBound(waiter.waited_s)}`,
           waiter.left_s === null ? "never" : duration(waiter.left_s),
         ],
       }))),
