@@ -170,7 +170,7 @@ fn start(given: &Given, settings: Settings, action: Action) -> Result<(), Failur
     );
     log.is_journal = system::logs_to_journal();
     for warning in settings
-        .warnings(given, memory::allowed())
+        .warnings(given, settings::memory_caps::allowed())
         .into_iter()
         .chain(system::raise_file_limit(&settings.limits))
     {

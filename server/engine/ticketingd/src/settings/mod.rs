@@ -9,6 +9,7 @@ mod disk_size;
 pub mod error;
 pub(crate) mod lines;
 pub mod memory;
+pub mod memory_caps;
 pub mod mix_ups;
 mod open_ports;
 pub mod permissions;

@@ -1,7 +1,7 @@
-//! Asks the system how much memory the process may use, and returns freed memory to it.
+//! Returns freed memory to the system, and asks it how much memory a socket takes.
 
 pub use self::allocator::{trim, use_one_heap};
-pub use self::kernel::{allowed, queued_bytes};
+pub use self::kernel::queued_bytes;
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[allow(unsafe_code)]
@@ -40,55 +40,7 @@ mod allocator {
 #[cfg(target_os = "linux")]
 mod kernel {
     use std::ffi::{c_int, c_void};
-    use std::fs::read_to_string;
     use std::os::fd::AsRawFd;
-    use std::path::Path;
-
-    use rustix::process::{getrlimit, Resource};
-
-    /// Control groups of version 1 show a number above this if they have no limit.
-    const UNLIMITED_BYTES: u64 = 1 << 62;
-
-    /// Return the lowest limit on the memory of this process, and what sets it.
-    pub fn allowed() -> Option<(u64, &'static str)> {
-        let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let limits = [
-            (
-                limit_of_groups(&groups, Path::new("/sys/fs/cgroup")),
-                "the container",
-            ),
-            (getrlimit(Resource::As).current, "ulimit -v"),
-            (getrlimit(Resource::Data).current, "ulimit -d"),
-        ];
-        limits
-            .into_iter()
-            .filter_map(|(bytes, source)| Some((bytes?, source)))
-            .min_by_key(|&(bytes, _)| bytes)
-    }
-
-    /// Return the lowest limit of these control groups and their parents. In a container, `root`
-    /// may itself be the process's group.
-    fn limit_of_groups(groups: &str, root: &Path) -> Option<u64> {
-        let limits = groups.lines().filter_map(|line| {
-            let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-            let (folder, file) = match controllers {
-                "" => ("", "memory.max"),
-                _ if controllers.split(',').any(|name| name == "memory") => {
-                    ("memory", "memory.limit_in_bytes")
-                }
-                _ => return None,
-            };
-            let read = |group| {
-                read_to_string(root.join(folder).join(group).join(file))
-                    .ok()?
-                    .trim()
-                    .parse()
-                    .ok()
-            };
-            Path::new(group).ancestors().filter_map(read).min()
-        });
-        limits.min().filter(|&bytes| bytes < UNLIMITED_BYTES)
-    }
 
     /// Return the kernel's memory for a socket's unread and unsent bytes, which counts against a
     /// container.
@@ -121,37 +73,10 @@ mod kernel {
         let [unread, _, in_flight, _, _, queued] = counters;
         unread as usize + in_flight.max(queued) as usize
     }
-
-    #[test]
-    fn the_lowest_limit_of_a_group_and_its_parents_counts() {
-        let root = std::env::temp_dir().join(format!("ticketingd-groups-{}", std::process::id()));
-        for (file, text) in [
-            ("pod/memory.max", "2000\n"),
-            ("pod/server/memory.max", "max\n"),
-            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
-            ("memory/old/memory.limit_in_bytes", "1000\n"),
-        ] {
-            std::fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
-            std::fs::write(root.join(file), text).unwrap();
-        }
-        let groups = [
-            "0::/pod/server\n",
-            "4:memory:/old/gone\n0::/\n",
-            "4:memory:/\n3:cpu:/old\n",
-            "",
-        ];
-        let found = groups.map(|groups| limit_of_groups(groups, &root));
-        std::fs::remove_dir_all(root).unwrap();
-        assert_eq!(found, [Some(2000), Some(1000), None, None]);
-    }
 }
 
 #[cfg(not(target_os = "linux"))]
 mod kernel {
-    pub fn allowed() -> Option<(u64, &'static str)> {
-        None
-    }
-
     pub fn queued_bytes(_: &socket2::Socket) -> usize {
         0
     }
