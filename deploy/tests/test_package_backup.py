@@ -14,7 +14,7 @@ import pytest
 from containers import DEPLOY, START_TIMEOUT_S
 from tests.patience import eventually, wait_until_ready
 from tests.programs.full_follower import with_a_full_follower
-from tests.programs.servers import ADMIN, Cluster, status
+from tests.programs.servers import Cluster, status
 from ticketing_server.driver.environment import clean_environment
 from ticketing_server.testing import ServerProcess, make_certificates
 
@@ -55,6 +55,11 @@ class Backups:
         )
         assert done.returncode == code, done.stderr
         return done.stderr
+
+    @property
+    def sockets(self) -> dict[str, str]:
+        """The setting that gives each node of a cluster an admin socket, after its port."""
+        return {"admin_listen": f"127.0.0.1:0,unix:{self.home}/{{slot}}.socket"}
 
     def replace_sleep(self, script: str) -> None:
         (self.home / "bin/sleep").write_text(f"#!/bin/sh\n{script}\n")
@@ -104,10 +109,12 @@ def test_backups_from_the_future_are_neither_counted_nor_removed(backups: Backup
 
 @pytest.mark.slow
 def test_a_node_without_a_leader_pushes_out_no_backup(backups: Backups, tmp_path: Path) -> None:
-    with Cluster([str(backups.daemon)], tmp_path, restart_grace="1ms", **ADMIN) as cluster:
+    with Cluster(
+        [str(backups.daemon)], tmp_path, restart_grace="1ms", **backups.sockets
+    ) as cluster:
         cluster.start()
         wait_until_ready(node := cluster.nodes[2])
-        (backups.address,) = node.values("admin-listen")
+        _, backups.address = node.values("admin-listen")
         backups.run()
         (good,) = backups.files()
         cluster.kill(0)
@@ -122,7 +129,7 @@ def test_a_node_without_a_leader_pushes_out_no_backup(backups: Backups, tmp_path
             assert doubtful in said
 
         cluster.launch(2)
-        (backups.address,) = cluster.nodes[2].values("admin-listen")
+        _, backups.address = cluster.nodes[2].values("admin-listen")
         assert backups.run(6, BACKUP_KEEP="1").count("use another node") == 1
         assert backups.files() == [good, doubtful]
 
@@ -142,11 +149,14 @@ def test_a_node_without_a_leader_pushes_out_no_backup(backups: Backups, tmp_path
 
 @pytest.mark.slow
 def test_a_follower_with_a_full_disk_pushes_out_no_backup(backups: Backups, tmp_path: Path) -> None:
-    with with_a_full_follower([str(backups.daemon)], tmp_path) as (cluster, ballast):
-        (backups.address,) = cluster.nodes[0].values("admin-listen")
+    with with_a_full_follower([str(backups.daemon)], tmp_path, **backups.sockets) as (
+        cluster,
+        ballast,
+    ):
+        _, backups.address = cluster.nodes[0].values("admin-listen")
         backups.run()
         (good,) = backups.files()
-        (backups.address,) = cluster.nodes[2].values("admin-listen")
+        _, backups.address = cluster.nodes[2].values("admin-listen")
         backups.replace_sleep("")
         said = backups.run(6, BACKUP_KEEP="1")
         kept, doubtful = backups.files()

@@ -17,9 +17,14 @@ from tools.testing.small_disks import small_disk
 
 
 @contextmanager
-def with_a_full_follower(program: list[str], folder: Path) -> Iterator[tuple[Cluster, Path]]:
+def with_a_full_follower(
+    program: list[str], folder: Path, **settings: str
+) -> Iterator[tuple[Cluster, Path]]:
     """Yield a cluster that slot 0 leads, and the file that fills the disk of slot 2."""
-    with small_disk(folder / "2", 24) as disk, Cluster(program, folder, **ADMIN) as cluster:
+    with (
+        small_disk(folder / "2", 24) as disk,
+        Cluster(program, folder, **ADMIN | settings) as cluster,
+    ):
         follower = cluster.nodes[2]
         follower.program = [*disk.prefix, *program]
         cluster.start()
