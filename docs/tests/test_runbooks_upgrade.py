@@ -58,10 +58,11 @@ def test_the_installation_says_what_the_settings_of_the_last_release_lack(site: 
     assert run_timer(code=0) == ""
     assert site.is_refused("held")
 
-    host.run("sed -i '/^TICKETING_TLS_/d; s/^TICKETING_DATA_DIR/#&/' /etc/ticketing/environment")
+    host.run("sed -i '/^TICKETING_TLS_/d' /etc/ticketing/environment")
     said = configure_package(host)
-    assert "TICKETING_DATA_DIR=off" in said
     assert "TICKETING_ALLOW_PLAINTEXT" in said.partition("keep the server from starting")[2]
+    host.run("sed -i 's/^TICKETING_DATA_DIR/#&/' /etc/ticketing/environment")
+    assert "TICKETING_DATA_DIR=off" in configure_package(host)
 
 
 @follows("upgrade.md", "upgrade.md#going-back")
