@@ -150,7 +150,9 @@ def settings_with(name: str, folder: Path) -> dict[str, str]:
 def test_an_unreadable_file(program: list[str], folder: Path, name: str) -> None:
     settings = settings_with(name, folder)
     cause = f"{DENIED} (the file belongs to root:root and has mode 640)"
-    with Server(as_nobody(program), **settings | {"ready-file": f"{folder}/ready"}) as server:
+    no_own_token = {"TICKETING_HTTP_TOKEN_FILE": ""}
+    with_ready_file = settings | {"ready-file": f"{folder}/ready"}
+    with Server(as_nobody(program), env=no_own_token, **with_ready_file) as server:
         os.chmod(settings[name], 0o640)
         server.send_signal(signal.SIGHUP)
         eventually(lambda: "reload_failed" in server.log, "the reload fails")
