@@ -154,7 +154,9 @@ def test_the_build_stage_installs_the_compiled_table(tmp_path: Path) -> None:
                 else:
                     shutil.copy(source, target)
     shutil.rmtree(tmp_path / "source")
-    server = ServerProcess(SECRET, admin_listen="127.0.0.1:0")
+    server = ServerProcess(
+        SECRET, {"TICKETING_ADMIN_SECRET": SECRET * 2}, admin_listen="127.0.0.1:0"
+    )
     server.program = [str(tmp_path / "opt" / "ticketing" / "bin" / image_command()[0])]
     with server:
         expect_lock(server.url, SECRET)
