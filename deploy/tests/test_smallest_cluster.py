@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -15,6 +14,11 @@ BASIC_SERVER = (
     " from ticketing_server.cli import main; sys.exit(main(sys.argv[1:]))"
 )
 """Python code that starts a server as if the `admin` extra weren't installed."""
+
+
+def leads(node: Container) -> bool:
+    with urlopen(f"http://{node.address}:{node.http_port}/metrics") as metrics:
+        return b"\nticketing_raft_is_leader 1" in metrics.read()
 
 
 @pytest.mark.parametrize("program", IMAGES)
@@ -46,8 +50,7 @@ def test_the_smallest_cluster_needs_no_extra_and_survives_its_leader(
             ticketing.sync.connect(url, secret=variables["TICKETING_SECRET"]) as client,
             client.acquire("orders/42", lease=3_600) as ticket,
         ):
-            with urlopen(f"http://{address}:{nodes[0].http_port}/status") as status:
-                leader = nodes[json.load(status)["node"]["leader_slot"]]
+            (leader,) = filter(leads, nodes)
             leader.process.kill()
             with client.acquire("orders/43", wait_timeout=START_TIMEOUT_S) as later:
                 assert later.token > ticket.token
