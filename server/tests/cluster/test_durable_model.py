@@ -25,6 +25,12 @@ LIMITS = Limits(waiters_per_key=3, waiters=6, held_keys=5, max_lease_ms=60_000)
 SPEC_V3 = load_spec("version3")
 
 
+def as_a_replica_says(frame: bytes) -> bytes:
+    """Only memory mode names the setting for a lease that is too long."""
+    body = frame[3:].replace(b", the server's --max-lease", b"")
+    return frame if body == frame[3:] else frame[:1] + len(body).to_bytes(2) + body
+
+
 class BothModes:
     """Two dispatchers that receive the same input at the same times."""
 
@@ -92,7 +98,7 @@ class BothModes:
         for frame in whole:
             if frame[:1] == b"A" and self.protocols[number] == 4:
                 self.tokens.append((int.from_bytes(frame[11:19], "big"), None))
-        return sorted(whole)
+        return sorted(map(as_a_replica_says, whole))
 
     def advance(self, duration_ns: int) -> None:
         """Advance both dispatchers' clocks, stopping at each deadline."""
