@@ -68,8 +68,10 @@ def test_leases_end_and_nothing_is_granted_until_the_snapshot_fits(
         leak(server, lambda: NOT_STORED in server.log)
         keys, written = gauge(server, "held_keys"), written_bytes(server)
         failures, recoveries = server.log.count(NOT_STORED), server.log.count(RECOVERED)
+        give_up_s = time.monotonic() + WAIT_S
         with flooder(server) as client:
             while server.log.count(NOT_STORED) < failures + 3:
+                assert time.monotonic() < give_up_s, "it doesn't try to store its snapshot again"
                 ((op, body),) = client.ask([acquire(1, b"refused")])
                 assert (op, body[9:]) == (c.REPLY_ERROR, b"the disk is full; nothing was done")
                 time.sleep(0.05)
