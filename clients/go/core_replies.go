@@ -110,7 +110,8 @@ func (c *core) readTimedOut(reply *wire.Reply, nowNs int64) error {
 		return err
 	}
 	if r.waitMs == wire.WaitMsTry {
-		c.requests.fail(r, newError(KindHeld, "%s is held", quoted(r.shownKeys)))
+		const text = "%s is not available: it has a holder, a waiter is ahead, or grants are paused"
+		c.requests.fail(r, newError(KindHeld, text, quoted(r.shownKeys)))
 		return nil
 	}
 	c.waitEnded(r, nowNs)

@@ -28,9 +28,9 @@ var (
 	// ErrTimeout means that the call timed out while waiting for the key. No lock was acquired.
 	// [Error.EndedByServer] tells a held key from an outage.
 	ErrTimeout = errors.New("ticketing: the wait ended")
-	// ErrHeld means that a try-acquire found the key already held. The returned error also matches
-	// ErrTimeout.
-	ErrHeld = errors.New("ticketing: the key is held")
+	// ErrHeld means that a try-acquire found a holder, a waiter or a pause of grants in its way. The
+	// returned error also matches ErrTimeout.
+	ErrHeld = errors.New("ticketing: the key is not available")
 	// ErrAuth means that the client and server have different secrets, or that the secret does not
 	// permit the operation.
 	ErrAuth = errors.New("ticketing: authentication failed")

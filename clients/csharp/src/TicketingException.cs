@@ -9,7 +9,7 @@ namespace Ticketing
         /// <summary>The wait timed out before the key was granted. Nothing was acquired.</summary>
         Timeout,
 
-        /// <summary>The key is already held, and the caller chose not to wait. This counts as a
+        /// <summary>The key is not available, and the caller chose not to wait. This counts as a
         /// timeout.</summary>
         Held,
 

@@ -69,7 +69,7 @@ export class WaitTimeoutError extends TicketingError {
   endedByServer = false;
 }
 
-/** The key is already held, and the caller chose not to wait (`waitTimeoutMs: 0`). */
+/** The key is not available, and the caller chose not to wait (`waitTimeoutMs: 0`). */
 export class HeldError extends WaitTimeoutError {
   override readonly kind = "held";
   override endedByServer = true;

@@ -10,7 +10,7 @@ pub enum Kind {
     /// The call timed out while waiting for the key. No lock was acquired.
     /// [`Error::ended_by_server`] tells a held key from an outage.
     Timeout,
-    /// The key is already held, and the call's wait timeout was 0. See [`Error::is_timeout`].
+    /// The key is not available, and the call's wait timeout was 0. See [`Error::is_timeout`].
     Held,
     /// The client's secret does not match the server's, or does not permit this operation.
     Auth,

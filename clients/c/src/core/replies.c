@@ -28,8 +28,11 @@ static const char *read_timed_out(struct tk_core *core, const struct tk_reply *r
         return unexpected_reply;
     if (!request->is_settled) {
         bool is_try = request->wait_ms == TICKETING_WAIT_MS_TRY;
-        ticketing_error error = is_try ? tk_error(TICKETING_HELD, "%s is held", tk_quote(request->keys).text)
-                                       : tk_wait_timeout_error(request);
+        ticketing_error error =
+            is_try ? tk_error(TICKETING_HELD,
+                              "%s is not available: it has a holder, a waiter is ahead, or grants are paused",
+                              tk_quote(request->keys).text)
+                   : tk_wait_timeout_error(request);
         tk_mark_ended_by_server(&error);
         if (!is_try)
             tk_notify(core,

@@ -88,7 +88,8 @@ namespace Ticketing.Core
                 return;
             if (request.WaitMs == WaitMsTry)
             {
-                Requests.Fail(request, new Failure(ErrorKind.Held, $"{Arguments.Quoted(request.ShownKeys)} is held"));
+                var text = $"{Arguments.Quoted(request.ShownKeys)} is not available: it has a holder, a waiter is ahead, or grants are paused";
+                Requests.Fail(request, new Failure(ErrorKind.Held, text));
                 return;
             }
             Notify(EventKind.TimedOut, request.ShownKeys, 0, nowNs - request.CalledNs);

@@ -137,7 +137,8 @@ export class ReplyHandlers {
     if (request.settled) return;
     const keys = nameOf(request);
     if (request.waitMs === WAIT_MS_TRY) {
-      this.requests.settle(request, undefined, new HeldError(`${keys} is held`));
+      const text = `${keys} is not available: it has a holder, a waiter is ahead, or grants are paused`;
+      this.requests.settle(request, undefined, new HeldError(text));
       return;
     }
     const waitedMs = nowMs - request.calledMs;

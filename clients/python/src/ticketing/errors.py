@@ -51,7 +51,7 @@ class WaitTimeoutError(TicketingError, TimeoutError):
 
 
 class HeldError(WaitTimeoutError):
-    """The key is already held, and `wait_timeout` is 0."""
+    """The key is not available, and `wait_timeout` is 0."""
 
     kind: ClassVar[str] = "held"
     ended_by_server: bool = True

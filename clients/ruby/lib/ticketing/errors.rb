@@ -34,7 +34,7 @@ module Ticketing
     end
   end
 
-  # The key is already held, and `wait_timeout` is 0.
+  # The key is not available, and `wait_timeout` is 0.
   class HeldError < TimeoutError
   end
 

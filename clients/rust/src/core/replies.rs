@@ -102,10 +102,9 @@ impl Core {
             return Ok(());
         }
         let error = if request.wait_ms == WAIT_MS_TRY {
-            Error::not_granted(
-                Kind::Held,
-                format!("{} is held", quoted(&request.shown_keys)),
-            )
+            let keys = quoted(&request.shown_keys);
+            let why = "it has a holder, a waiter is ahead, or grants are paused";
+            Error::not_granted(Kind::Held, format!("{keys} is not available: {why}"))
         } else {
             Error::not_granted(Kind::Timeout, self.report_timeout(key, now_ns))
         };

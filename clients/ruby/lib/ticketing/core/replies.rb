@@ -59,7 +59,8 @@ module Ticketing
       return if request.settled
 
       if request.wait_ms == WAIT_MS_TRY
-        return @requests.fail(request, HeldError.new("#{Arguments.quoted(request.shown_keys)} is held"))
+        why = "it has a holder, a waiter is ahead, or grants are paused"
+        return @requests.fail(request, HeldError.new("#{Arguments.quoted(request.shown_keys)} is not available: #{why}"))
       end
 
       notify(:timed_out, keys: request.shown_keys, waited: (now_ns - request.called_ns) / NS_PER_S.to_f)

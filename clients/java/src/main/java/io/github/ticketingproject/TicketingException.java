@@ -15,7 +15,7 @@ public class TicketingException extends RuntimeException {
     public enum Kind {
         /** The wait timed out before the key was granted. Nothing was acquired. */
         TIMEOUT,
-        /** The key is already held, and the caller chose not to wait. */
+        /** The key is not available, and the caller chose not to wait. */
         HELD,
         /**
          * The client's secret does not match the server's, or the secret does not permit this

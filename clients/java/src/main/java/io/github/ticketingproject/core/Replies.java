@@ -94,7 +94,10 @@ final class Replies {
             return;
         }
         if (request.waitMs == WAIT_MS_TRY) {
-            String text = Arguments.quoted(request.shownKeys) + " is held";
+            String text =
+                    Arguments.quoted(request.shownKeys)
+                            + " is not available: it has a holder, a waiter is ahead, or grants are"
+                            + " paused";
             core.requests.fail(request, new Failure(Kind.HELD, text));
         } else {
             String text = core.ending.reportTimeout(request, nowNs);
