@@ -51,6 +51,8 @@ class Balanced:
                 environment.write(line)
             if ends_tls:
                 node.run(r"sed -i '/^TICKETING_TLS_\(CERT\|KEY\)=/d' /etc/ticketing/environment")
+                (line,) = re.findall(r"`(TICKETING_\w+=\w+)`", reader.sections[ENDS_TLS])
+                node.run(f"echo {line} >> /etc/ticketing/environment")
             self._shield(node)
         site.start(self.nodes)
         # The hosts share these folders with this computer.
