@@ -12,6 +12,7 @@ from runbooks import Reader
 CHOOSE = "disasters.md#choose-the-grace-and-the-lowest-token"
 RESTORE = "disasters.md#restore-a-backup"
 RECOVER = "disasters.md#when-a-majority-is-lost"
+JOIN = "disasters.md#let-the-other-nodes-join"
 HOUR_OF_TOKENS = 3_600_000 << 20
 
 

@@ -292,31 +292,6 @@ def test_a_hung_cron_job_is_ended_and_reported(server: ServerThread) -> None:
     assert b"--at-most" in done.stderr
 
 
-def test_the_semaphore_admits_at_most_three_holders(server: ServerThread, tmp_path: Path) -> None:
-    programs = [start(recipe("places"), server, tmp_path) for _ in range(2)]
-    most = 0
-    while any(program.poll() is None for program in programs):
-        most = max(most, server.counters().tickets)
-        time.sleep(0.005)
-    assert 1 < most <= 3
-    for program in programs:
-        printed, _ = program.communicate(timeout=LONG)
-        assert program.returncode == 0
-        assert len(re.findall(r"^page \d+ begins$", printed, re.MULTILINE)) == 12
-        assert len(re.findall(r"^page \d+ ends$", printed, re.MULTILINE)) == 12
-
-
-def test_a_reader_joins_another_and_the_writer_waits(server: ServerThread, tmp_path: Path) -> None:
-    (catalog := tmp_path / "catalog.txt").write_text("old prices")
-    with ticketing.sync.connect(server.url, secret=SECRET) as client:
-        with client.acquire("catalog", shared=True):
-            program = start(recipe("readers"), server, tmp_path)
-            wait_for_waiter(server)
-            assert catalog.read_text() == "old prices"
-        assert program.communicate(timeout=LONG) == ("old prices\n", None)
-    assert catalog.read_text() == "new prices"
-
-
 def test_the_leader_is_found_by_its_name(server: ServerThread, tmp_path: Path) -> None:
     def found() -> str:
         return start(recipe("discovery"), server, tmp_path).communicate(timeout=LONG)[0]

@@ -9,6 +9,7 @@ from hosts import NAMES, REFERENCE, Setup, Site, eventually
 from recovery_steps import (
     CHOOSE,
     HOUR_OF_TOKENS,
+    JOIN,
     RECOVER,
     RESTORE,
     choose,
@@ -103,12 +104,13 @@ def test_tokens_rise_without_a_backup(site: Site, reader: Reader) -> None:
 
 
 @on(EMERGENCY, Setup(REFERENCE, has_mount=True))
-@follows(RECOVER, "disasters.md#shorten-a-pause")
+@follows(RECOVER, JOIN, "disasters.md#shorten-a-pause")
 def test_a_survivor_is_recovered_and_its_pause_is_shortened(site: Site, reader: Reader) -> None:
     a, b, c = hosts = site.cluster()
     highest = site.take("held") + HOUR_OF_TOKENS
     eventually(lambda: c.status()["tickets"], "the survivor has the ticket")
-    disable, _, recover, join = reader.blocks(RECOVER)
+    disable, _, recover = reader.blocks(RECOVER)
+    (join,) = reader.blocks(JOIN)
     for lost in (a, b):
         lost.crash()
         reader.run(disable, lost)
@@ -201,7 +203,8 @@ def test_an_old_majority_exits_once_its_successor_has_granted(site: Site, reader
     choose(reader, c, site.take(), grace="1d")
     a.crash()
     b.crash()
-    _, _, recover, join = reader.blocks(RECOVER)
+    _, _, recover = reader.blocks(RECOVER)
+    (join,) = reader.blocks(JOIN)
     reader.run(recover, dry_run(reader, [c]))
     # The reader shortens the pause first, which must not make the node forget whom it replaces.
     choose(reader, c, 1, grace="0s")
@@ -223,7 +226,8 @@ def test_a_mistaken_recovery_is_undone(site: Site, reader: Reader) -> None:
     choose(reader, c, site.take("held"), grace="0s")
     a.crash()
     b.crash()
-    _, _, recover, join = reader.blocks(RECOVER)
+    _, _, recover = reader.blocks(RECOVER)
+    (join,) = reader.blocks(JOIN)
     reader.run(recover, dry_run(reader, [c]))
 
     # Nothing is granted yet, so the recovered node gives way, and stays stopped without a peer.
@@ -298,10 +302,11 @@ def test_three_nodes_become_five(site: Site, reader: Reader) -> None:
         host.set(cluster=",".join(f"{name}:5227/{name}:5225" for name in names))
     site.use(hosts)
 
-    stop, _, start = reader.blocks(RESTORE)
+    stop, restore, start = reader.blocks(RESTORE)
     reader.run(stop, *old)
     choose(reader, old[0], token, grace="1s")
-    reader.run(*reader.blocks("grow.md#from-three-nodes-to-five"), old[0])
+    assert "Add `--slots 5`" in reader.sections["grow.md#from-three-nodes-to-five"]
+    reader.run(restore.replace("admin restore", "admin restore --slots 5"), old[0])
     reader.run(start, *hosts)
     old[0].admin("status")
     old[0].crash()

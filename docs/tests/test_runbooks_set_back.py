@@ -7,7 +7,7 @@ import re
 import pytest
 from alerting import Prometheus
 from hosts import REFERENCE, Host, Setup, Site, eventually
-from recovery_steps import HOUR_OF_TOKENS, choose, files_of, pause_s
+from recovery_steps import HOUR_OF_TOKENS, JOIN, choose, files_of, pause_s
 from runbooks import EMERGENCY, Reader, follows, on
 
 pytestmark = pytest.mark.slow
@@ -64,7 +64,8 @@ def test_the_node_with_the_complete_log_brings_its_tickets_back(site: Site, read
     assert a.exit_code() == 4
     assert "the leader lacks log entries" in a.log
 
-    stop, recover, join = reader.blocks(CONFLICT)
+    stop, recover = reader.blocks(CONFLICT)
+    join = reader.blocks(JOIN)[0].replace(c.name, a.name)
     reader.run(stop, b, c)
     for host in (a, b):
         choose(reader, host, token, grace="1s")
@@ -120,14 +121,15 @@ def test_recovery_from_a_reused_term_protects_the_keys_of_both_sides(
     assert "replicas_differ" in leader.log
     assert "leader_changed" in leader.log.rpartition(" has started")[2]
 
-    stop, recover, join = reader.blocks(RECOVER)
+    stop, recover = reader.blocks(RECOVER)
+    (join,) = reader.blocks(JOIN)
     others = [host for host in hosts if host is not leader]
     reader.run(stop, *others)
     choose(reader, leader, highest, grace="1h")
     (floor,) = re.findall(r"its tokens are above (\d+)", reader.run(recover, leader))
     assert int(floor) > highest
     assert site.is_paused("forgotten")
-    reader.run(reader.use(join).replace(c.name, leader.name), *others)
+    reader.run(join.replace(c.name, leader.name), *others)
     site.use(hosts)
     site.expect_job()
     for host in hosts:

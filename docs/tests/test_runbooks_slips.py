@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from hosts import Site, eventually
-from recovery_steps import HOUR_OF_TOKENS, RECOVER, RESTORE, choose, dry_run, files_of
+from recovery_steps import HOUR_OF_TOKENS, JOIN, RECOVER, RESTORE, choose, dry_run, files_of
 from runbooks import Reader, on_both_servers
 
 pytestmark = pytest.mark.slow
@@ -35,7 +35,8 @@ def test_the_only_survivor_is_not_emptied_by_mistake(site: Site, reader: Reader)
     a, b, c = site.cluster()
     site.take("held")
     eventually(lambda: c.status()["tickets"], "the survivor has the ticket")
-    disable, _, _, join = reader.blocks(RECOVER)
+    disable, _, _ = reader.blocks(RECOVER)
+    (join,) = reader.blocks(JOIN)
     reader.run(disable, a, b)
     reader.run(join, dry_run(reader, [c]), code=7)
     assert "set-aside" not in files_of(c)
@@ -69,7 +70,7 @@ def test_a_restored_node_is_kept_if_the_old_nodes_were_left_running(
     assert "run the admin command `recover` on this node" in a.log
     site.take("unknown-to-the-backup", "--lease 30s")
 
-    disable, _, recover, _ = reader.blocks(RECOVER)
+    disable, _, recover = reader.blocks(RECOVER)
     reader.run(disable, b, c)
     choose(reader, a, highest, grace="30s")
     reader.run(recover, a)

@@ -139,7 +139,9 @@ def settings_page() -> str:
     for setting in SETTINGS:
         default = f"<br>default: `{setting.default}`" if setting.default else ""
         names = f"`{setting.flag}`<br>`{setting.env}`"
-        rows.append(f"| {names} | {setting.about}<br>*{setting.takes}*{default} |")
+        # The page's first paragraph explains the units.
+        takes = setting.takes.partition(", with its unit")[0]
+        rows.append(f"| {names} | {setting.about}<br>*{takes}*{default} |")
     before, rest = SETTINGS_PAGE.read_text().split(BEGIN)
     return "\n".join([before + BEGIN, *rows, "", END + rest.split(END)[1]])
 

@@ -1,1 +1,1 @@
-"""Sets the version, and builds and publishes the packages. docs/releasing.md says how to use it."""
+"""Sets the version, and builds and publishes the packages. See docs/internals/releasing.md."""

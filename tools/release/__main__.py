@@ -26,7 +26,11 @@ def check(tag: str) -> None:
     if running_in and not REPOSITORY.endswith(f"/{running_in}"):
         owner, _, name = running_in.partition("/")
         is_owner_wrong = REPOSITORY.endswith(f"/{name}")
-        cure = f"run ./nox -s owner -- {owner}" if is_owner_wrong else "see docs/releasing.md"
+        cure = (
+            f"run ./nox -s owner -- {owner}"
+            if is_owner_wrong
+            else "see docs/internals/releasing.md"
+        )
         raise SystemExit(f"the packages name {REPOSITORY}, but this is {running_in}: {cure}")
     heading = rf"(?m)^## {re.escape(tag[1:])} – \d{{4}}-\d\d-\d\d$"
     if not re.search(heading, (ROOT / "CHANGELOG.md").read_text("utf-8")):

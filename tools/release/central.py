@@ -31,7 +31,7 @@ PATIENCE_S = 2 * 60 * 60
 
 def secret(name: str) -> str:
     if not (value := os.environ.get(name)):
-        raise SystemExit(f"{name} must be set: see docs/releasing.md")
+        raise SystemExit(f"{name} must be set: see docs/internals/releasing.md")
     return value
 
 

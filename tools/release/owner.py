@@ -32,7 +32,7 @@ def renamed(text: bytes, old: str, new: str) -> bytes:
     places = {
         # npm's provenance compares the repository's address with GitHub's spelling.
         rf"(?<=github\.com/){name}{ours}": new,
-        rf"(?<=owner is not\s`){name}(?=`)": new,  # docs/releasing.md
+        rf"(?<=owner is not\s`){name}(?=`)": new,  # docs/internals/releasing.md
         rf"(?<=ghcr\.io/){lower}{ours}": new.lower(),
         rf"(?<=io[./]github[./]){lower}(?![\w-])": new.lower(),
         rf"(?<![\w-]){lower}(?=\.github\.io)": new.lower(),
