@@ -17,9 +17,9 @@ export function checkBody(call: string, body: unknown): void {
   }
 }
 
-/** Calls a body. Throws InvalidArgumentError if it merely wraps a generator function. */
-export function callBody<Held, T>(body: Body<Held, T>, ticket: Held): T | PromiseLike<T> {
-  const result = body(ticket);
+/** Calls a body. Rejects with InvalidArgumentError if it merely wraps a generator function. */
+export async function callBody<Held, T>(body: Body<Held, T>, ticket: Held): Promise<T> {
+  const result = await body(ticket);
   if (["Generator", "AsyncGenerator"].includes(classOf(result))) {
     throw new InvalidArgumentError(`the function returned a generator, ${GENERATOR_ADVICE}`);
   }

@@ -82,6 +82,8 @@ for (const [name, make] of Object.entries(MAKERS)) {
       await assert.rejects(client.withTicket("held", { waitTimeoutMs: 0 }, body), refusal);
       const wrapped = client.withTicket("k", { waitTimeoutMs: 0 }, () => body());
       await assert.rejects(wrapped, refusal);
+      const awaited = client.withTicket("k", { waitTimeoutMs: 0 }, async () => body());
+      await assert.rejects(awaited, refusal);
     }
   });
 
