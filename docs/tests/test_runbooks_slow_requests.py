@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from alerting import Prometheus
 from hosts import Host, Site, eventually
@@ -68,3 +70,8 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     assert prometheus.expect("TicketingLeasesRunOut")["runbook_url"].endswith("#leases-run-out")
     expect(" lease_over keys=orders/killed ", " label=killed;", " disconnected=eof ")
     expect(" lease_over keys=orders/stopped ", " label=stopped;", " disconnected=idle_timeout ")
+
+    log = "".join(host.run("journalctl") for host in hosts)
+    (client_id,) = re.findall(r" lease_over keys=orders/killed .*( client_id=\d+)", log)
+    assert re.search(rf" holder_disconnected .* label=killed;.*{client_id}\b", log)
+    assert not re.search(" holder_disconnected .* label=slow-job;", log)

@@ -19,7 +19,7 @@ _NO_EVENTS = {"debug", "info", "warning", "error", "event", "text", "bad", "rele
 _PASSED_ON = (
     *("auth_failed", "bad_frame", "bad_version", "drained", "forbidden", "handshake_timeout"),
     *("idle_timeout", "slow_reader", "taken_over", "client_relayed", "relay_failed"),
-    *("grace_too_short", "request_forbidden", "slow_hold", "waiter_gave_up"),
+    *("grace_too_short", "request_forbidden", "slow_hold", "waiter_gave_up", "waiter_blocked"),
     *("http_foreign_host", "http_foreign_origin", "http_unauthorized"),
     *("no_leader", "not_ready", "stop"),
 )

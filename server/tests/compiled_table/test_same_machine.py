@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sys
 import time
+from collections import Counter
 from itertools import chain
 from pathlib import Path
 from random import Random
@@ -38,6 +39,7 @@ from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table
 from ticketing_server.table.link import Link
 from ticketing_server.table.python.table import PythonTable
+from ticketing_server.table.reports import Event
 
 from tests.compiled_table.table_traffic import FOREVER, KEYS, MANY_KEYS, Traffic, frame
 from tests.table.sample_images import IMAGES, with_one_bit_flipped
@@ -56,11 +58,24 @@ Real cursors come from a URL, so they may be out of range.
 """
 
 
+def comparable(events: list[Event]) -> list[Event]:
+    """Remove what depends on the order in which the waiters of one connection or cancel leave."""
+    kept = []
+    for name, fields in events:
+        if name.startswith("waiter_") and fields["reason"] != "timed_out":
+            del fields["waiters"]
+            if fields.get("by") == "waiter":
+                continue
+        kept.append(Event(name, fields))
+    return sorted(kept, key=lambda it: repr(it) * it.name.startswith("waiter_"))
+
+
 class Pair:
     """Two replicas: one with the Python lock table and one with the compiled table."""
 
     def __init__(self) -> None:
         self.python, self.native = Replica(), Replica(CompiledTable)
+        self.holders: set[bytes] = set()
 
     def apply(self, entry: Entry) -> list[tuple[int, bytes]]:
         """Apply an entry to both replicas and return the replies.
@@ -78,16 +93,21 @@ class Pair:
                 outcomes.append(None)
             else:
                 table = replica.table
-                # The waiters of one connection or one cancel request leave in no defined order.
-                events = sorted(
-                    table.take_events(), key=lambda it: repr(it) * (it.name == "waiter_gave_up")
-                )
+                events = comparable(table.take_events())
                 outcomes.append((replies, events, table.take_refused(), table.work))
         assert outcomes[0] == outcomes[1]
         assert self.python.checksum == self.native.checksum
         assert self.python.dump() == self.native.dump()
         assert self.python.table.counts() == self.native.table.counts()
+        self.compare_tickets_by_client()
         return [] if outcomes[0] is None else outcomes[0][0]
+
+    def compare_tickets_by_client(self) -> None:
+        """Check both tables' counts against the tickets, also for clients that have lost theirs."""
+        counted = Counter(ticket.client for ticket in self.python.table.all_tickets())
+        self.holders.update(counted)
+        for replica in (self.python, self.native):
+            assert all(replica.table.tickets_of(it) == counted[it] for it in self.holders)
 
     def add(self, payload: bytes, kind: int = BATCH) -> list[tuple[int, bytes]]:
         """Apply a payload as the next log entry in term 1, 1 ms after the previous entry."""

@@ -1,4 +1,4 @@
-"""Tests which holds are reported for making others wait, and how their holders are named."""
+"""Tests which holds and waits are reported, and how their holders are named."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def reasons(driver: Driver) -> list[tuple[str, object]]:
         ({"slow_hold_ms": 0}, 20 * SECOND, False),
     ],
 )
-def test_only_a_hold_above_the_threshold_is_reported(limits, held_ns, is_reported) -> None:
+def test_only_a_hold_above_the_threshold_is_slow(limits, held_ns, is_reported) -> None:
     driver, holder, token, other = with_holder(**limits)
     driver.acquire(other)
     driver.request(other, "cancel", acquire_id=driver.acquire(other), key=b"k")
@@ -44,11 +44,10 @@ def test_only_a_hold_above_the_threshold_is_reported(limits, held_ns, is_reporte
     driver.turn(held_ns)
     fields = {"keys": (b"k",), "token": token, "client_id": 7, "held_ns": held_ns}
     fields |= {"label": LABEL, "peer": "127.0.0.1:1"}
-    both = [
-        ("waiter_gave_up", fields | {"reason": "cancelled"}),
-        ("slow_hold", fields | {"reason": "released"}),
-    ]
-    assert reported(driver) == both * is_reported
+    wait = {"reason": "cancelled", "waited_for": b"k", "waiters": 1}
+    gave_up = [("waiter_gave_up", fields | wait)] * (limits != {"slow_hold_ms": 0})
+    ended = [("slow_hold", fields | {"reason": "released"})] * is_reported
+    assert reported(driver) == gave_up + ended
 
 
 def test_a_refused_try_is_no_waiter() -> None:
@@ -96,6 +95,37 @@ def test_each_ticket_before_a_set_is_reported_once() -> None:
         ("force_released", (b"a", b"b"), token),
         ("slow_hold", (b"a", b"b"), token),
     ]
+
+
+def test_a_set_is_reported_with_the_earlier_waiter_that_blocks_its_free_keys() -> None:
+    driver, holder, _, other = with_holder()
+    driver.acquire(holder, [b"a", b"b", b"k"])
+    driver.acquire(other, [b"a", b"b", b"c"], wait_ms=200)
+    driver.acquire(other, b"c", wait_ms=300)
+    driver.turn()
+    driver.turn(200 * MS)
+    fields = {"keys": (b"a", b"b", b"k"), "by": "waiter", "client_id": 7, "reason": "timed_out"}
+    fields |= {"waited_for": b"a", "waiters": 1, "label": LABEL, "peer": "127.0.0.1:1"}
+    assert reported(driver) == [("waiter_blocked", fields)]
+
+
+def test_a_crowd_behind_a_short_hold_hides_no_slow_one() -> None:
+    driver, holder, _, other = with_holder()
+    driver.turn(2 * SECOND)
+    driver.hold(holder, b"new")
+    for key in [b"new"] * 1_100 + [b"k"]:
+        driver.request(other, "cancel", acquire_id=driver.acquire(other, key), key=key)
+    driver.turn()
+    assert reported(driver)[-1][1]["waited_for"] == b"k"
+
+
+def test_a_crowd_that_disconnects_hides_no_holder() -> None:
+    driver, holder, _, _ = with_holder()
+    for client in [*map(driver.connect, range(100, 4_400)), holder]:
+        driver.dispatcher.eof(client.number)
+    driver.turn()
+    events = driver.dispatcher.take_events()
+    assert [it.fields["client_id"] for it in events if it.name == "holder_disconnected"] == [7]
 
 
 def test_a_crowd_that_gives_up_hides_no_warning() -> None:

@@ -1,19 +1,20 @@
-"""Tests which lines about slow holds count as repeats."""
+"""Tests which lines about contended keys count as repeats."""
 
 from __future__ import annotations
 
 import pytest
 from ticketing_server.driver.logger import BURST_LINES, Logger
 from ticketing_server.driver.repeats import REMEMBERED_MAX, Repeats
+from ticketing_server.table.deadlines import MS
 from ticketing_server.table.reports import Event
 
 
 @pytest.fixture
 def admit():
-    repeats, log = Repeats(), Logger(print)
+    repeats, log = Repeats(slow_hold_ms=1), Logger(print)
 
-    def call(now_s, key=0, held_ns=10, name="slow_hold", reason="released"):
-        fields = {"keys": (b"%d" % key,), "held_ns": held_ns, "reason": reason}
+    def call(now_s, key=0, held_ms=10, name="slow_hold", reason="released", **more):
+        fields = {"keys": (b"%d" % key,), "held_ns": held_ms * MS, "reason": reason, **more}
         return repeats.admit(log, Event(name, fields), now_s)
 
     return call
@@ -25,13 +26,23 @@ def test_a_line_returns_after_a_minute(admit) -> None:
 
 
 def test_a_line_returns_if_the_hold_has_doubled(admit) -> None:
-    added = [admit(0, held_ns=held_ns) for held_ns in (10, 5, 19, 20, 39)]
+    added = [admit(0, held_ms=held_ms) for held_ms in (10, 5, 19, 20, 39)]
     assert added == [{}, None, None, {"repeats": 2}, None]
 
 
 @pytest.mark.parametrize("other", [{"key": 1}, {"reason": "operator"}, {"name": "waiter_gave_up"}])
 def test_another_subject_is_no_repeat(admit, other) -> None:
     assert [admit(0), admit(0, **other), admit(0)] == [{}, {}, None]
+
+
+def test_a_short_hold_is_a_repeat_even_if_it_has_doubled_and_hides_no_slow_one(admit) -> None:
+    added = [admit(0, held_ms=held_ms, name="waiter_gave_up") for held_ms in (0, 0, 1, 2)]
+    assert added == [{}, None, None, {}]
+
+
+def test_a_waiter_is_a_repeat_behind_any_set_with_its_key(admit) -> None:
+    added = [admit(0, key, name="waiter_gave_up", waited_for=b"k") for key in (1, 2)]
+    assert added == [{}, None]
 
 
 def test_a_line_that_the_rate_limit_omits_is_not_remembered(admit) -> None:

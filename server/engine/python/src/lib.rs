@@ -1,6 +1,7 @@
 //! The extension module `ticketing_engine`, through which the Python server uses the Rust lock
 //! table. It converts arguments, results and panics, and has no locking rules of its own.
 
+mod events;
 mod inspect;
 
 use std::collections::{HashMap, HashSet};
@@ -10,7 +11,6 @@ use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use ticketing_table::batch::{self, Batch};
-use ticketing_table::counts::Event;
 use ticketing_table::image;
 use ticketing_table::table::{Limits, Table, SHARING_VERSION, TABLE_VERSION};
 use ticketing_table::trim::TrimSchedule;
@@ -248,38 +248,17 @@ impl PyTable {
             .collect()
     }
 
-    /// Remove and return the pending events. Each event has a name. A ticket event also has the
-    /// keys, token, client and hold time, and a reason if the ticket is slow. A limit event has the
-    /// limit.
-    fn take_events<'py>(&mut self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
-        let events = PyList::empty(py);
-        for event in std::mem::take(&mut self.table.counts.events) {
-            match event {
-                Event::Ended(name, keys, token, client, held_ns) => {
-                    let keys: Vec<_> = keys.iter().map(|key| PyBytes::new(py, key)).collect();
-                    events.append((name, keys, token, client, held_ns))?;
-                }
-                Event::Slow(name, keys, token, client, held_ns, reason) => {
-                    let keys: Vec<_> = keys.iter().map(|key| PyBytes::new(py, key)).collect();
-                    events.append((name, keys, token, client, held_ns, reason))?;
-                }
-                Event::OldToken(key, token, client) => {
-                    events.append((
-                        "grace_too_short",
-                        [PyBytes::new(py, &key)],
-                        token,
-                        client,
-                        0,
-                    ))?;
-                }
-                Event::Forbidden(keys, client) => {
-                    let keys: Vec<_> = keys.iter().map(|key| PyBytes::new(py, key)).collect();
-                    events.append(("request_forbidden", keys, 0, client, 0))?;
-                }
-                Event::Limit(resource, limit) => events.append((resource, limit))?,
-            }
-        }
-        Ok(events)
+    /// Remove and return the pending events. Each is a name and a dictionary of fields.
+    fn take_events<'py>(&mut self, py: Python<'py>) -> PyResult<Vec<events::Named<'py>>> {
+        let pending = std::mem::take(&mut self.table.counts.events);
+        pending
+            .into_iter()
+            .map(|event| events::convert(py, event))
+            .collect()
+    }
+
+    fn tickets_of(&self, client: u64) -> usize {
+        self.table.counts.tickets_by_client.of(client)
     }
 
     fn wake_at(&self) -> u64 {
@@ -408,7 +387,7 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 8;
+    const INTERFACE: u32 = 9;
 
     #[pymodule_export]
     use super::inspect::{

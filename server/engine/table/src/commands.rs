@@ -480,7 +480,13 @@ impl Table {
         }
         let end_ns = self.lease_end(ticket).max(now + u64::from(lease_ms) * MS);
         self.set_lease_end(ticket, end_ns);
-        self.tickets.change(ticket, &self.keys).client = self.links[link].client;
+        let client = self.links[link].client;
+        let earlier =
+            std::mem::replace(&mut self.tickets.change(ticket, &self.keys).client, client);
+        if earlier != client {
+            self.counts.tickets_by_client.add(earlier, -1);
+            self.counts.tickets_by_client.add(client, 1);
+        }
         let left_ms = u32::try_from((end_ns - now) / MS).unwrap_or(u32::MAX);
         wire::reply(
             &mut self.links[link].out,

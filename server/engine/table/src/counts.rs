@@ -1,6 +1,12 @@
 //! Counters, histograms and events for monitoring. No reply depends on them, and they aren't part
 //! of the image.
 
+use std::collections::hash_map::Entry;
+
+use ahash::HashMap;
+
+use crate::ordered::UNSHRUNK_MAX;
+
 /// The request types that are used as metric labels.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Op {
@@ -117,9 +123,10 @@ pub enum Event {
     /// A client lost a ticket that it hadn't released. The fields are the event name, keys, token,
     /// client id and hold time.
     Ended(&'static str, Vec<Vec<u8>>, u64, u64, u64),
-    /// A slow ticket made others wait. The fields are those of `Ended`, and why the ticket or the
-    /// wait ended.
-    Slow(&'static str, Vec<Vec<u8>>, u64, u64, u64, &'static str),
+    /// A slow ticket ended while others waited. The fields are its keys, token, client id and hold
+    /// time, and why it ended.
+    Slow(Vec<Vec<u8>>, u64, u64, u64, &'static str),
+    GaveUp(GaveUp),
     /// A client extended a token that is older than the table, after grants had begun. The fields
     /// are the key, token and client id.
     OldToken(Vec<u8>, u64, u64),
@@ -128,6 +135,71 @@ pub enum Event {
     Forbidden(Vec<Vec<u8>>, u64),
     /// A request was refused as `overloaded`. The fields are the limit's name and value.
     Limit(&'static str, u64),
+}
+
+/// A waiter left the queue of a key without a grant.
+pub struct GaveUp {
+    pub waited_for: Vec<u8>,
+    /// The number of waiters that the key still has.
+    pub waiters: usize,
+    pub reason: &'static str,
+    pub obstacle: Obstacle,
+    /// The keys of the ticket or the waiter that was in the way. During a pause, these are the keys
+    /// of the waiter that left.
+    pub keys: Vec<Vec<u8>>,
+}
+
+impl GaveUp {
+    /// Return the event's name in the log.
+    pub fn name(&self) -> &'static str {
+        match self.obstacle {
+            Obstacle::Ticket { .. } => "waiter_gave_up",
+            Obstacle::Waiter { .. } | Obstacle::Pause => "waiter_blocked",
+        }
+    }
+}
+
+/// What kept a waiter from one of its keys.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Obstacle {
+    /// The key's oldest ticket.
+    Ticket {
+        token: u64,
+        client: u64,
+        held_ns: u64,
+    },
+    /// The key was free, but an earlier waiter was first in its queue.
+    Waiter { joined: u64, client: u64 },
+    /// The key was free, but grants were paused.
+    Pause,
+}
+
+/// The number of tickets for each `Ticket::client`. A client without tickets has no entry.
+#[derive(Default)]
+pub struct TicketsByClient(HashMap<u64, usize>);
+
+impl TicketsByClient {
+    pub fn of(&self, client: u64) -> usize {
+        self.0.get(&client).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn add(&mut self, client: u64, change: isize) {
+        match self.0.entry(client) {
+            Entry::Vacant(entry) => {
+                debug_assert!(change > 0, "a client without tickets can only gain some");
+                entry.insert(change as usize);
+            }
+            Entry::Occupied(mut entry) => {
+                *entry.get_mut() = entry.get().wrapping_add_signed(change);
+                if *entry.get() == 0 {
+                    entry.remove();
+                    if self.0.capacity() > UNSHRUNK_MAX.max(8 * self.0.len()) {
+                        self.0.shrink_to(2 * self.0.len());
+                    }
+                }
+            }
+        }
+    }
 }
 
 #[derive(Default)]
@@ -141,6 +213,7 @@ pub struct Counts {
     /// The hold times of ended tickets.
     pub hold: Histogram,
     pub events: Vec<Event>,
+    pub tickets_by_client: TicketsByClient,
     /// The number of grants to waiters, as opposed to immediate grants.
     pub handoffs: u64,
     pub leases_too_long: u64,

@@ -106,6 +106,11 @@ impl Table {
         counts.results[Op::Acquire as usize][Answer::Granted as usize] += granted;
         counts.results[Op::Release as usize][Answer::Released as usize] += released;
         counts.ended[End::Released as usize] += released;
+        if granted != released {
+            counts
+                .tickets_by_client
+                .add(client, granted as isize - released as isize);
+        }
         ((granted + released) as usize, stopped.err().flatten())
     }
 }

@@ -1,19 +1,21 @@
-//! Reports slow tickets that make others wait. Only events depend on this module, so replicas may
-//! differ.
+//! Reports slow tickets that make others wait, and waiters that give up. Only events depend on this
+//! module, so replicas may differ.
 
-use crate::counts::{End, Event, ENDS, EVENTS_MAX};
+use crate::counts::{End, Event, GaveUp, Obstacle, ENDS, EVENTS_MAX};
 use crate::deadlines::NEVER;
-use crate::keys::Keys;
+use crate::keys::KeyRefs;
 use crate::queues::Waiter;
 use crate::slab::NONE;
 use crate::table::{Table, Ticket, MS};
 
 /// Many waiters may give up at once, and their events must not displace the warnings.
 const SLOW_EVENTS_MAX: usize = EVENTS_MAX / 2;
+/// Likewise, the other waiters must not displace those behind a slow ticket.
+const OTHER_EVENTS_MAX: usize = EVENTS_MAX / 4;
 
 impl Table {
-    /// Report the tickets that are older than this, or none with 0. A new or loaded table reports
-    /// none.
+    /// Count the tickets that are older than this as slow. With 0, as in a new or loaded table,
+    /// this module reports nothing.
     pub fn report_slow_holds(&mut self, over_ms: u64) {
         self.slow_hold_ns = if over_ms == 0 {
             NEVER
@@ -31,60 +33,73 @@ impl Table {
             .iter()
             .any(|&cell| self.keys[cell].queue != NONE);
         if has_waiter && self.counts.events.len() < SLOW_EVENTS_MAX {
-            self.counts.events.push(event(
-                "slow_hold",
-                ticket,
-                &self.keys,
+            self.counts.events.push(Event::Slow(
+                self.copy_keys(&ticket.keys),
+                ticket.token,
+                ticket.client,
+                now.saturating_sub(ticket.began_ns),
                 ENDS[reason as usize],
-                now,
             ));
         }
     }
 
-    /// Call `leave` for a waiter that got nothing, and report the slow tickets before it. A shared
-    /// key may have any number of holders, so only the oldest is reported.
+    /// Call `leave` for a waiter that got nothing, and report each obstacle in its way once.
     pub(crate) fn give_up(&mut self, number: u32, reason: &'static str, now: u64) -> Waiter {
         let waiter = self.leave(number);
-        let cells = waiter.keys.cells();
-        for (place, &cell) in cells.iter().enumerate() {
-            let oldest = self.keys[cell].ticket;
-            let Some(ticket) = self.tickets.get(oldest) else {
+        if self.slow_hold_ns == NEVER {
+            return waiter;
+        }
+        let earlier_events = self.counts.events.len();
+        for &cell in waiter.keys.cells() {
+            let Some((obstacle, keys)) = self.obstacle(&waiter, cell, now) else {
                 continue;
             };
-            if now.saturating_sub(ticket.began_ns) > self.slow_hold_ns
-                && self.counts.events.len() < SLOW_EVENTS_MAX
-                && cells[..place]
-                    .iter()
-                    .all(|&earlier| self.keys[earlier].ticket != oldest)
-            {
-                self.counts
-                    .events
-                    .push(event("waiter_gave_up", ticket, &self.keys, reason, now));
+            let events_max = match obstacle {
+                Obstacle::Ticket { held_ns, .. } if held_ns > self.slow_hold_ns => SLOW_EVENTS_MAX,
+                _ => OTHER_EVENTS_MAX,
+            };
+            let is_reported = self.counts.events[earlier_events..]
+                .iter()
+                .any(|event| matches!(event, Event::GaveUp(other) if other.obstacle == obstacle));
+            if !is_reported && self.counts.events.len() < events_max {
+                let queue = self.queues.get(self.keys[cell].queue);
+                self.counts.events.push(Event::GaveUp(GaveUp {
+                    waited_for: self.keys.bytes(cell).to_vec(),
+                    waiters: queue.map_or(0, |queue| queue.len()),
+                    reason,
+                    obstacle,
+                    keys: self.copy_keys(keys),
+                }));
             }
         }
         waiter
     }
-}
 
-fn event(
-    name: &'static str,
-    ticket: &Ticket,
-    keys: &Keys,
-    reason: &'static str,
-    now: u64,
-) -> Event {
-    let keys = ticket
-        .keys
-        .cells()
-        .iter()
-        .map(|&cell| keys.bytes(cell).to_vec())
-        .collect();
-    Event::Slow(
-        name,
-        keys,
-        ticket.token,
-        ticket.client,
-        now.saturating_sub(ticket.began_ns),
-        reason,
-    )
+    /// Return what kept a waiter that has left from the key in `cell`, and the keys to report.
+    fn obstacle<'a>(
+        &'a self,
+        waiter: &'a Waiter,
+        cell: u32,
+        now: u64,
+    ) -> Option<(Obstacle, &'a KeyRefs)> {
+        if let Some(ticket) = self.tickets.get(self.keys[cell].ticket) {
+            let obstacle = Obstacle::Ticket {
+                token: ticket.token,
+                client: ticket.client,
+                held_ns: now.saturating_sub(ticket.began_ns),
+            };
+            return Some((obstacle, &ticket.keys));
+        }
+        if self.pause_end.is_some() {
+            return Some((Obstacle::Pause, &waiter.keys));
+        }
+        let first = self.waiters.get(self.first_waiter(cell))?;
+        let Waiter { joined, client, .. } = *first;
+        (joined < waiter.joined).then_some((Obstacle::Waiter { joined, client }, &first.keys))
+    }
+
+    fn copy_keys(&self, keys: &KeyRefs) -> Vec<Vec<u8>> {
+        let copy = |&cell: &u32| self.keys.bytes(cell).to_vec();
+        keys.cells().iter().map(copy).collect()
+    }
 }

@@ -374,6 +374,7 @@ impl Table {
         let deadline_ns = ticket.deadline_ns;
         let keys = ticket.keys.clone();
         self.held_keys += keys.cells().len();
+        self.counts.tickets_by_client.add(ticket.client, 1);
         let number = self.tickets.add(ticket);
         match keys {
             KeyRefs::One(cell) => self.keys[cell].ticket = number,
@@ -406,6 +407,7 @@ impl Table {
             _ => cells.iter().for_each(|&cell| self.keys[cell].ticket = NONE),
         }
         self.counts.ended[reason as usize] += 1;
+        self.counts.tickets_by_client.add(ticket.client, -1);
         let held_ns = now.saturating_sub(ticket.began_ns);
         self.counts.hold.add(held_ns);
         if held_ns > self.slow_hold_ns {

@@ -47,6 +47,7 @@ from ticketing_server.table.reports import REQUEST_FORBIDDEN, Event
 
 SECOND = 1_000_000_000
 _EVENTS_MAX = 4096
+"""The most pending events with one name. A flood of one event thus displaces no other."""
 PART_BYTES = 16_384
 """The maximum number of bytes processed per connection in one event loop iteration.
 
@@ -117,6 +118,7 @@ class BaseDispatcher(Inspectable):
         """Encoded output that goes out before the replies of this turn."""
         self._timers: Deadlines[int, Connection] = Deadlines(due_ns)
         self._events: list[Event] = []
+        self._events_by_name: defaultdict[str, int] = defaultdict(int)
 
     # Implemented by each dispatcher
 
@@ -202,11 +204,11 @@ class BaseDispatcher(Inspectable):
             self._close_with(ended, "eof", b"")
 
     def close(self, connection: int) -> None:
-        """Remove a connection whose socket is closed; see `Dispatcher.close`."""
+        """End a connection whose socket is closed; see `Dispatcher.close`."""
         gone = self.connections.get(connection)
         if gone is not None and gone.state is not ENDING:
-            self._end(gone, "eof")
-            del self.connections[connection]
+            gone.is_lost = True
+            self._close_with(gone, "eof", b"")
 
     def pause(self, connection: int, now_ns: int) -> None:
         """See `Dispatcher.pause`."""
@@ -364,6 +366,10 @@ class BaseDispatcher(Inspectable):
         if link is None:
             self.handshaking.remove(connection)
             return
+        # A leader that steps down stops serving its connections before it ends them.
+        connection.was_served = (
+            self._place == STANDALONE or connection.serves or reason == "leader_changed"
+        )
         self.welcomed[connection.kind] -= 1
         self.by_secret[connection.secret] -= 1
         if self._clients.get(link.client) is connection:
@@ -426,6 +432,9 @@ class BaseDispatcher(Inspectable):
                 self._ending.append(connection)
                 continue
             del self.connections[connection.number]
+            self._report_if_holder(connection)
+            if connection.is_lost:
+                continue
             data = connection.last_bytes
             if connection.link is not None:
                 if connection.close_reason in ("drained", "access_changed"):
@@ -434,6 +443,18 @@ class BaseDispatcher(Inspectable):
             how = "now" if connection.close_reason == "slow_reader" else "linger"
             outputs.append(new_output((connection.number, data, how)))
         return outputs
+
+    def _report_if_holder(self, ended: Connection) -> None:
+        """Report a connection whose requests have all been applied, if its client has tickets.
+
+        Another process that ends those tickets will know only the client's id.
+        """
+        link = ended.link
+        if link is None or not ended.was_served or link.client in self._clients:
+            return
+        if tickets := self.table.tickets_of(link.client):
+            reason = ended.close_reason
+            self._event("holder_disconnected", reason=reason, tickets=tickets, **named(ended))
 
     # Timers
 
@@ -504,6 +525,7 @@ class BaseDispatcher(Inspectable):
     def take_events(self) -> list[Event]:
         """See `Dispatcher.take_events`."""
         events, self._events = self._events, []
+        self._events_by_name.clear()
         return events
 
     def connection_of(self, client: bytes) -> Connection | None:
@@ -515,13 +537,13 @@ class BaseDispatcher(Inspectable):
         return self._departures.fields(client).get("label", "")
 
     def _event(self, name: str, **fields: object) -> None:
-        if len(self._events) < _EVENTS_MAX:
+        if self._events_by_name[name] < _EVENTS_MAX:
+            self._events_by_name[name] += 1
             self._events.append(Event(name, fields))
 
     def _name_events(self) -> None:
         """Collect the lock table's events, and add the label and address of each one's client."""
-        events = self.table.take_events()[: _EVENTS_MAX - len(self._events)]
-        for name, fields in events:
+        for name, fields in self.table.take_events():
             if isinstance(client_id := fields.get("client_id"), int):
                 client = client_id.to_bytes(8, "big")
                 if (connection := self._clients.get(client)) is None:
@@ -530,4 +552,4 @@ class BaseDispatcher(Inspectable):
                     fields.update(label=connection.label, peer=connection.peer.address)
                     if name == REQUEST_FORBIDDEN:
                         fields["secret"] = connection.secret
-        self._events += events
+            self._event(name, **fields)

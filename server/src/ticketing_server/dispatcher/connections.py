@@ -64,6 +64,7 @@ class Connection:
         "due_ns",
         "heard_ns",
         "hello_number",
+        "is_lost",
         "label",
         "last_bytes",
         "link",
@@ -78,6 +79,7 @@ class Connection:
         "session",
         "state",
         "timer",
+        "was_served",
     )
 
     def __init__(self, number: int, peer: Peer, session: ClientSession, now_ns: int) -> None:
@@ -106,6 +108,10 @@ class Connection:
         self.serves = False
         """Whether this connection's requests are appended to the Raft log. This can only be true on
         the leader."""
+        self.was_served = False
+        """Whether the client's requests went to the table. It is set on entering `ENDING`."""
+        self.is_lost = False
+        """Whether the socket is closed, so that the connection gets no more output."""
         self.detached = False
         """Whether the connection has closed and all its requests have been applied to the lock
         table. Used only in cluster mode."""

@@ -10,13 +10,20 @@ from ticketing_server.dispatcher.interface import Usage
 from ticketing_server.driver.logger import Logger, Value
 from ticketing_server.driver.repeats import Repeats
 from ticketing_server.driver.walker import Walker
-from ticketing_server.table.reports import GRACE_TOO_SHORT, SLOW_HOLD, WAITER_GAVE_UP, Event
+from ticketing_server.table.reports import (
+    GRACE_TOO_SHORT,
+    SLOW_HOLD,
+    WAITER_BLOCKED,
+    WAITER_GAVE_UP,
+    Event,
+)
 
 USAGE_FRESH_S = 10.0
 """How long the result of a count is reused, or ten times as long as it took if that is longer."""
 _LEVELS = {
     "connected": "debug",
     "disconnected": "debug",
+    "holder_disconnected": "info",
     "idle_timeout": "info",
     "handshake_timeout": "info",
     "taken_over": "info",
@@ -31,6 +38,7 @@ _LEVELS = {
     "upgrade_pending": "info",
     SLOW_HOLD: "info",
     WAITER_GAVE_UP: "info",
+    WAITER_BLOCKED: "info",
     "two_clusters": "error",
     "snapshot_damaged": "error",
 }
@@ -109,7 +117,7 @@ def log_dispatcher_event(
     if not log.writes(level):
         return
     # Check the rate limit first, because most events in a burst are never written.
-    if repeats is not None and event.name in (SLOW_HOLD, WAITER_GAVE_UP):
+    if repeats is not None and event.name in (SLOW_HOLD, WAITER_GAVE_UP, WAITER_BLOCKED):
         added = repeats.admit(log, event, now_s)
     else:
         added = log.admit(now_s, event.name)

@@ -1,4 +1,4 @@
-"""Drops repeated lines about slow holds, so that one busy key can't use up the rate limit."""
+"""Drops repeated lines about contended keys, so that one busy key can't use up the rate limit."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ from dataclasses import dataclass
 from typing import cast
 
 from ticketing_server.driver.logger import Logger, Value
-from ticketing_server.table.reports import Event
+from ticketing_server.table.deadlines import MS
+from ticketing_server.table.reports import WAITER_GAVE_UP, Event
 
 WINDOW_S = 60.0
-REMEMBERED_MAX = 512
-"""More lines than the rate limits of both events allow in one window."""
+REMEMBERED_MAX = 600
+"""More lines than the rate limits of these events allow in one window."""
+_SHORT_HOLDS = "short_holds"
+"""Waiters behind short holds have a rate limit of their own, so that they can't hide a slow one."""
 
 
 @dataclass(slots=True)
@@ -21,21 +24,26 @@ class _Line:
 
 
 class Repeats:
-    """The last line for each combination of event, keys and reason."""
+    """The last line for each combination of event, key and reason."""
 
-    def __init__(self) -> None:
+    def __init__(self, slow_hold_ms: int) -> None:
+        self._slow_hold_ns = slow_hold_ms * MS
         self._lines: dict[int, _Line] = {}
         """Oldest first, and by hash, because a set's keys can be large."""
 
     def admit(self, log: Logger, event: Event, now_s: float) -> dict[str, Value] | None:
         """Like `Logger.admit`, but count and drop a repeat before it reaches the rate limit."""
-        subject = hash((event.name, event.fields["keys"], event.fields["reason"]))
-        held_ns = cast("int", event.fields["held_ns"])
+        name, fields = event
+        held_ns = cast("int", fields.get("held_ns", 0))
+        is_slow = held_ns > self._slow_hold_ns
+        allowance = _SHORT_HOLDS if name == WAITER_GAVE_UP and not is_slow else name
+        subject = hash((allowance, fields.get("waited_for", fields["keys"]), fields["reason"]))
         last = self._lines.get(subject)
-        if last and now_s < last.logged_s + WINDOW_S and held_ns < 2 * last.held_ns:
+        has_doubled = last and is_slow and held_ns >= 2 * last.held_ns
+        if last and now_s < last.logged_s + WINDOW_S and not has_doubled:
             last.repeats += 1
             return None
-        if (added := log.admit(now_s, event.name)) is None:
+        if (added := log.admit(now_s, allowance)) is None:
             return None
         self._lines.pop(subject, None)
         self._lines[subject] = _Line(now_s, held_ns)

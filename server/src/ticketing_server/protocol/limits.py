@@ -69,7 +69,10 @@ class Limits:
     If there are too many of them, the server picks one at random and closes it.
     """
     slow_hold_ms: int = 1_000
-    """How long a ticket may be held before it is logged for making others wait, or 0 for ever."""
+    """How long a ticket may be held before it is logged for making others wait.
+
+    With 0, neither such tickets nor waiters that give up are logged.
+    """
 
     @property
     def handshakes_max(self) -> int:

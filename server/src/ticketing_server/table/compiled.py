@@ -20,15 +20,9 @@ from ticketing_server.table.interface import (
     WaiterState,
 )
 from ticketing_server.table.link import Link
-from ticketing_server.table.reports import (
-    GRACE_TOO_SHORT,
-    REQUEST_FORBIDDEN,
-    Event,
-    Histogram,
-    TableCounts,
-)
+from ticketing_server.table.reports import Event, Histogram, TableCounts
 
-INTERFACE = 8
+INTERFACE = 9
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
@@ -164,7 +158,7 @@ class CompiledTable:
         return int(self._core.work)
 
     def take_events(self) -> list[Event]:
-        return [_event(*event) for event in self._core.take_events()]
+        return list(map(Event._make, self._core.take_events()))
 
     def take_refused(self) -> Replies:
         return list(self._core.take_refused())
@@ -214,6 +208,9 @@ class CompiledTable:
     @property
     def waiting_sets(self) -> int:
         return int(self._core.waiting_sets)
+
+    def tickets_of(self, client: bytes) -> int:
+        return int(self._core.tickets_of(int.from_bytes(client, "big")))
 
     def counts(self) -> TableCounts:
         sizes = self._library.sizes(self._core)
@@ -313,17 +310,3 @@ class CompiledTable:
         term, number = link
         state: WaiterState = "attached" if term == self._core.term else "held_back"
         return WaiterRecord(joined, keys, client, state, number, arrived_ns, ends_ns, limit)
-
-
-def _event(name: str, what: Any, *rest: Any) -> Event:
-    if not rest:
-        return Event("limit_reached", {"resource": name, "limit": what})
-    token, client_id, held_ns, *reason = rest
-    if name == REQUEST_FORBIDDEN:
-        return Event(name, {"keys": tuple(what), "client_id": client_id})
-    fields = {"keys": tuple(what), "token": token, "client_id": client_id}
-    if name != GRACE_TOO_SHORT:
-        fields["held_ns"] = held_ns
-    if reason:
-        (fields["reason"],) = reason
-    return Event(name, fields)

@@ -142,9 +142,10 @@ class Table(Protocol):
         """Grant nothing until `until_ns`, so that leases from before a restore can expire."""
 
     def report_slow_holds(self, over_ms: int) -> None:
-        """Report the tickets that make others wait and are older than this, or none with 0.
+        """Report waiters that give up, and tickets that make others wait and are older than this.
 
-        A new or loaded table reports none. Only events depend on this, so replicas may differ.
+        With 0, as in a new or loaded table, neither is reported. Only events depend on this, so
+        replicas may differ.
         """
 
     def inbox(self) -> Inbox:
@@ -232,6 +233,9 @@ class Table(Protocol):
     @property
     def waiting_sets(self) -> int:
         """The number of multi-key waiters."""
+
+    def tickets_of(self, client: bytes) -> int:
+        """Return how many tickets a client was the last to acquire or extend, in constant time."""
 
     def counts(self) -> TableCounts:
         """Return the statistics that are exported as metrics."""

@@ -13,7 +13,9 @@ REQUEST_FORBIDDEN = "request_forbidden"
 SLOW_HOLD = "slow_hold"
 """The event for a slow ticket that ends while one of its keys has a waiter."""
 WAITER_GAVE_UP = "waiter_gave_up"
-"""The event for a slow ticket behind which a waiter leaves the queue without a grant."""
+"""The event for a ticket behind which a waiter leaves the queue without a grant."""
+WAITER_BLOCKED = "waiter_blocked"
+"""The event for a waiter that leaves the queue of a free key without a grant."""
 
 
 class Event(NamedTuple):

@@ -63,7 +63,7 @@ def test_a_slow_holder_is_named_by_default(program: list[str], mode: dict[str, s
     assert all(' label="nightly job;go/1"' in line for line in (gave_up, ended))
 
 
-@pytest.mark.parametrize(("threshold", "lines"), [("10ms", 2), ("1h", 0), ("0", 0)])
+@pytest.mark.parametrize(("threshold", "lines"), [("10ms", 2), ("1h", 1), ("0", 0)])
 def test_the_setting_changes_the_threshold(program: list[str], threshold: str, lines: int) -> None:
     with Server(program, log_slow_holds=threshold) as server:
         make_others_wait(server)

@@ -146,6 +146,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 handle,
                 last_frame: LastFrame::Bytes(Vec::new()),
                 lingers: false,
+                reason_to_log: None,
             });
         }
         self.refuse(handle, Refusal::new(ERROR_SLOW_READER, FULL), now);

@@ -1,6 +1,6 @@
 //! Remembers the names of the clients that left last, because a ticket outlives its connection.
 //!
-//! The table can't say cheaply whether a client has tickets, so every client is remembered.
+//! A client's last requests may still get it a ticket, so every client is remembered.
 
 use std::collections::BTreeMap;
 

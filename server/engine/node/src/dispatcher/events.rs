@@ -1,13 +1,16 @@
-//! Logs the lock table's events, and limits that were reached.
+//! Logs the lock table's events, limits that were reached, and holders that have disconnected.
 
-use ticketing_table::counts::Event;
+use ticketing_table::counts::{Event, GaveUp, Obstacle};
+use ticketing_table::table::MS;
 
-use super::{Dispatcher, Mode};
-use crate::logger::{Level, Value};
+use super::{Dispatcher, Identity, Mode};
+use crate::logger::{Fields, Level, Value};
 use crate::SECOND;
 
 /// How long a resource's top user is cached, because finding it takes a scan.
 const TOP_USER_KEPT_NS: u64 = 10 * SECOND;
+/// Waiters behind short holds have a rate limit of their own, so that they can't hide a slow hold.
+const SHORT_HOLDS: &str = "short_holds";
 const GRACE_TOO_SHORT: &str =
     "a client still uses a ticket that this server has forgotten, and grants have begun, so \
     its key may have two holders; set --restart-grace to your longest lease";
@@ -40,63 +43,160 @@ impl<S, M: Mode> Dispatcher<S, M> {
     }
 
     pub(crate) fn log_table_event(&mut self, event: Event, now: u64) {
-        let (level, reason) = match event {
-            Event::Slow(.., reason) => (Level::Info, Some(reason)),
-            _ => (Level::Warning, None),
-        };
-        let (name, text, keys, token, client, held_ns) = match event {
+        match event {
             // Memory mode may have lowered the table's limit.
-            Event::Limit("waiters", _) => {
-                return self.log_limit("waiters", self.limits.waiters, now)
+            Event::Limit("waiters", _) => self.log_limit("waiters", self.limits.waiters, now),
+            Event::Limit(resource, limit) => self.log_limit(resource, limit, now),
+            Event::Ended(name, keys, token, client, held_ns) => {
+                self.log.limited(now, Level::Warning, name, "", || {
+                    [
+                        ticket_fields(keys, token, client, held_ns),
+                        self.name_client(client),
+                    ]
+                    .concat()
+                });
             }
-            Event::Limit(resource, limit) => return self.log_limit(resource, limit, now),
-            Event::Ended(name, keys, token, client, held_ns)
-            | Event::Slow(name, keys, token, client, held_ns, _) => {
-                (name, "", keys, Some(token), client, Some(held_ns))
+            Event::Slow(keys, token, client, held_ns, reason) => {
+                let name = "slow_hold";
+                let rate_limit = || self.log.allow(now, Level::Info, name);
+                if let Some(last) =
+                    self.repeats
+                        .allow((name, &keys, reason), Some(held_ns), now, rate_limit)
+                {
+                    let mut fields = ticket_fields(keys, token, client, held_ns);
+                    fields.push(("reason", Value::text(reason)));
+                    let fields = [fields, self.name_client(client), last].concat();
+                    self.log.always(Level::Info, name, "", fields);
+                }
             }
-            Event::OldToken(key, token, client) => (
-                "grace_too_short",
-                GRACE_TOO_SHORT,
-                vec![key],
-                Some(token),
-                client,
-                None,
-            ),
-            Event::Forbidden(keys, client) => ("request_forbidden", "", keys, None, client, None),
+            Event::GaveUp(gave_up) => self.log_gave_up(gave_up, now),
+            Event::OldToken(key, token, client) => {
+                self.log.limited(
+                    now,
+                    Level::Warning,
+                    "grace_too_short",
+                    GRACE_TOO_SHORT,
+                    || {
+                        let first = vec![
+                            ("keys", Value::List(vec![key])),
+                            ("token", Value::plain(token)),
+                            ("client_id", Value::plain(client)),
+                        ];
+                        [first, self.name_client(client)].concat()
+                    },
+                );
+            }
+            Event::Forbidden(keys, client) => {
+                self.log
+                    .limited(now, Level::Warning, "request_forbidden", "", || {
+                        let first = vec![
+                            ("keys", Value::List(keys)),
+                            ("client_id", Value::plain(client)),
+                        ];
+                        [
+                            first,
+                            self.client_fields(client, &["label", "peer", "secret"]),
+                        ]
+                        .concat()
+                    });
+            }
+        }
+    }
+
+    fn log_gave_up(&mut self, gave_up: GaveUp, now: u64) {
+        let name = gave_up.name();
+        let GaveUp {
+            waited_for,
+            waiters,
+            reason,
+            obstacle,
+            keys,
+        } = gave_up;
+        let (slow_ns, allowance) = match obstacle {
+            Obstacle::Ticket { held_ns, .. } if held_ns > self.limits.slow_hold_ms * MS => {
+                (Some(held_ns), name)
+            }
+            Obstacle::Ticket { .. } => (None, SHORT_HOLDS),
+            _ => (None, name),
         };
-        let rate_limit = || self.log.allow(now, level, name);
-        let allowed = match reason.zip(held_ns) {
-            Some((reason, held_ns)) => {
-                self.repeats
-                    .allow((name, &keys, reason), held_ns, now, rate_limit)
-            }
-            None => rate_limit(),
-        };
-        let Some(trailing_fields) = allowed else {
+        let rate_limit = || self.log.allow(now, Level::Info, allowance);
+        let subject = (allowance, &waited_for, reason);
+        let Some(last) = self.repeats.allow(subject, slow_ns, now, rate_limit) else {
             return;
         };
-        let mut fields = vec![("keys", Value::List(keys))];
-        fields.extend(token.map(|token| ("token", Value::plain(token))));
-        fields.push(("client_id", Value::plain(client)));
-        fields.extend(held_ns.map(|held_ns| ("held_s", Value::seconds(held_ns))));
-        fields.extend(reason.map(|reason| ("reason", Value::text(reason))));
-        if let Some(&handle) = self.clients.get(&client) {
-            let about_client = self.connections[handle].fields();
-            let shown = if token.is_some() {
-                &["peer", "label"][..]
-            } else {
-                &["label", "peer", "secret"]
-            };
-            fields.extend(shown.iter().filter_map(|name| {
-                about_client
-                    .iter()
-                    .find(|(field, _)| field == name)
-                    .cloned()
-            }));
-        } else {
-            fields.extend(self.departures.fields(client));
-        }
-        fields.extend(trailing_fields);
-        self.log.always(level, name, text, fields);
+        let (mut fields, client) = match obstacle {
+            Obstacle::Ticket {
+                token,
+                client,
+                held_ns,
+            } => (ticket_fields(keys, token, client, held_ns), Some(client)),
+            Obstacle::Waiter { client, .. } => {
+                let fields = vec![
+                    ("keys", Value::List(keys)),
+                    ("by", Value::text("waiter")),
+                    ("client_id", Value::plain(client)),
+                ];
+                (fields, Some(client))
+            }
+            Obstacle::Pause => (
+                vec![("keys", Value::List(keys)), ("by", Value::text("pause"))],
+                None,
+            ),
+        };
+        fields.extend([
+            ("reason", Value::text(reason)),
+            ("waited_for", Value::Text(waited_for)),
+            ("waiters", Value::plain(waiters)),
+        ]);
+        fields.extend(
+            client
+                .into_iter()
+                .flat_map(|client| self.name_client(client)),
+        );
+        fields.extend(last);
+        self.log.always(Level::Info, name, "", fields);
     }
+
+    /// Log a connection whose requests have all been applied, if its client has tickets and hasn't
+    /// come back. Another process that ends those tickets will know only the client's id.
+    pub(super) fn log_if_holder(&self, handle: u32, reason: &'static str, now: u64) {
+        let connection = &self.connections[handle];
+        let Some(Identity { client, .. }) = connection.identity else {
+            return;
+        };
+        let tickets = self.table().counts.tickets_by_client.of(client);
+        if tickets > 0 && !self.clients.contains_key(&client) {
+            self.log
+                .limited(now, Level::Info, "holder_disconnected", "", || {
+                    let first = vec![
+                        ("reason", Value::text(reason)),
+                        ("tickets", Value::plain(tickets)),
+                    ];
+                    [first, connection.fields()].concat()
+                });
+        }
+    }
+
+    fn name_client(&self, client: u64) -> Fields {
+        self.client_fields(client, &["peer", "label"])
+    }
+
+    /// Return these fields of a client's connection, or what is known of the client if it has left.
+    fn client_fields(&self, client: u64, names: &[&str]) -> Fields {
+        let Some(connection) = self.connection_of(client) else {
+            return self.departures.fields(client);
+        };
+        let fields = connection.fields();
+        let find = |name: &&str| fields.iter().find(|(field, _)| field == name).cloned();
+        names.iter().filter_map(find).collect()
+    }
+}
+
+fn ticket_fields(keys: Vec<Vec<u8>>, token: u64, client: u64, held_ns: u64) -> Fields {
+    vec![
+        ("keys", Value::List(keys)),
+        ("token", Value::plain(token)),
+        ("client_id", Value::plain(client)),
+        ("held_s", Value::seconds(held_ns)),
+    ]
 }

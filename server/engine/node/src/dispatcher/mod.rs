@@ -112,6 +112,9 @@ struct Ending {
     last_frame: LastFrame,
     /// Whether the client gets time to read its output.
     lingers: bool,
+    /// Why the connection ended, if that is to be logged for a client with tickets. Such a client
+    /// may visit a follower and leave it again, which is no news.
+    reason_to_log: Option<&'static str>,
 }
 
 pub(crate) enum LastFrame {
@@ -370,6 +373,10 @@ impl<S, M: Mode> Dispatcher<S, M> {
             return;
         }
         *self.counters.closed.entry(reason).or_default() += 1;
+        // A leader that steps down stops serving its connections before it ends them.
+        let was_served = self.authority.role == ROLE_STANDALONE
+            || connection.served.serves
+            || reason == "leader_changed";
         if let Some(identity) = &connection.identity {
             *self.counters.welcomed.entry(connection.kind()).or_default() -= 1;
             self.clients.remove(&identity.client);
@@ -386,6 +393,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
             handle,
             last_frame,
             lingers: reason != "slow_reader",
+            reason_to_log: was_served.then_some(reason),
         });
         self.connections[handle].state = State::Ending;
         self.set_timer(handle, NEVER);
@@ -436,6 +444,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 handle,
                 last_frame,
                 lingers,
+                reason_to_log,
             } = &ending;
             let connection = &mut self.connections[*handle];
             if *lingers && self.mode.is_owed_replies(connection) {
@@ -455,6 +464,9 @@ impl<S, M: Mode> Dispatcher<S, M> {
             } else {
                 State::Closed
             };
+            if let Some(reason) = reason_to_log {
+                self.log_if_holder(*handle, reason, now);
+            }
             self.set_timer(*handle, now + ns(CLOSING_LINGER_MS));
             self.mark_dirty(*handle);
         }

@@ -1,4 +1,4 @@
-//! Drops repeated lines about slow holds, so that one busy key can't use up the rate limit.
+//! Drops repeated lines about contended keys, so that one busy key can't use up the rate limit.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
@@ -6,14 +6,14 @@ use std::hash::{BuildHasher, Hash};
 use crate::logger::{Fields, Value};
 use crate::SECOND;
 
-/// For this long, a line about the same subject is a repeat, unless the hold has doubled.
+/// For this long, a line about the same subject is a repeat, unless a slow hold has doubled.
 const WINDOW_NS: u64 = 60 * SECOND;
-/// More lines than the rate limits of both events allow in one window.
-const REMEMBERED_MAX: usize = 512;
+/// More lines than the rate limits of these events allow in one window.
+const REMEMBERED_MAX: usize = 600;
 
 struct Line {
     logged_ns: u64,
-    held_ns: u64,
+    slow_ns: Option<u64>,
     /// How many lines have been dropped since this one.
     repeats: u64,
 }
@@ -26,17 +26,21 @@ pub(super) struct Repeats {
 }
 
 impl Repeats {
-    /// Like `Logger::allow`, but count and drop a repeat before it reaches the rate limit.
+    /// Like `Logger::allow`, but count and drop a repeat before it reaches the rate limit. `slow_ns`
+    /// is the hold time, if the line is about a slow ticket.
     pub fn allow(
         &mut self,
         subject: impl Hash,
-        held_ns: u64,
+        slow_ns: Option<u64>,
         now: u64,
         rate_limit: impl FnOnce() -> Option<Fields>,
     ) -> Option<Fields> {
         let subject = self.lines.hasher().hash_one(subject);
         if let Some(last) = self.lines.get_mut(&subject) {
-            if now < last.logged_ns + WINDOW_NS && held_ns / 2 < last.held_ns {
+            let has_doubled = slow_ns
+                .zip(last.slow_ns)
+                .is_some_and(|(new, old)| new / 2 >= old);
+            if now < last.logged_ns + WINDOW_NS && !has_doubled {
                 last.repeats += 1;
                 return None;
             }
@@ -46,7 +50,7 @@ impl Repeats {
             subject,
             Line {
                 logged_ns: now,
-                held_ns,
+                slow_ns,
                 repeats: 0,
             },
         );
@@ -75,7 +79,10 @@ mod tests {
 
     /// Return the line's count of repeats, or None if the line is dropped.
     fn log(repeats: &mut Repeats, subject: u64, held_ns: u64, now_s: u64) -> Option<u64> {
-        match &repeats.allow(subject, held_ns, now_s * SECOND, || Some(Fields::new()))?[..] {
+        match &repeats.allow(subject, Some(held_ns), now_s * SECOND, || {
+            Some(Fields::new())
+        })?[..]
+        {
             [("repeats", Value::Plain(count))] => Some(count.parse().unwrap()),
             _ => Some(0),
         }
@@ -93,7 +100,7 @@ mod tests {
     #[test]
     fn a_line_that_the_rate_limit_omits_is_not_remembered() {
         let repeats = &mut Repeats::default();
-        assert!(repeats.allow(0_u64, 10, 0, || None).is_none());
+        assert!(repeats.allow(0_u64, Some(10), 0, || None).is_none());
         assert_eq!(log(repeats, 0, 10, 1), Some(0));
     }
 

@@ -124,7 +124,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("log-level", "info", Kind::Choice(&["debug", "info", "warning", "error"]),
         "the least severe log level that is written"),
     setting("log-slow-holds", "1s", Kind::Duration(0, 86_400_000),
-        "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait or if a waiter gives up behind it; 0 turns these lines off"),
+        "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait; 0 turns these lines off, and also those about waiters that give up"),
     setting("ready-file", "", Kind::File,
         "file that the server creates as soon as clients can connect, with its addresses as lines `name=value`; removed when the server stops"),
 ];

@@ -51,6 +51,7 @@ class FastTable(LockTable):
             client = link.client
             out = link.out
             requests += len(commands)
+            gained_before = granted - released
             for op, request_id, operand, key in commands:
                 if op == ACQUIRE:
                     if granted < grants_max and key not in held and not (queues and key in queues):
@@ -99,6 +100,8 @@ class FastTable(LockTable):
                 grants_max = granted + limits.held_keys - len(held) - self.shared_tickets
                 if not is_valid:
                     break
+            if gained := granted - released - gained_before:
+                self._count_tickets(client, gained)
         self.requests = requests
         if granted:
             self.grants += granted

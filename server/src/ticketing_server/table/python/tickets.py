@@ -68,6 +68,7 @@ class TicketTable(SharingTable):
     def _add(self, ticket: Ticket) -> None:
         """Make a new ticket a holder of its keys."""
         self.grants += 1
+        self._count_tickets(ticket.client, 1)
         ticket.lease.bucket[ticket.token] = ticket
         if ticket.limit > 1:
             self._add_shared(ticket)
@@ -91,6 +92,9 @@ class TicketTable(SharingTable):
         lease = Lease(bucket, ends_ns, began_ns)
         changed = new_ticket(token, ticket.owner, ticket.request_id, keys, limit, lease, client)
         bucket[token] = changed
+        if client != ticket.client:
+            self._count_tickets(ticket.client, -1)
+            self._count_tickets(client, 1)
         if limit > 1:
             self._replace_shared(changed)
         else:
@@ -117,8 +121,13 @@ class TicketTable(SharingTable):
             self.set_ticket_keys -= len(keys)
         self._work += len(keys)
         self._ended[reason] += 1
+        self._count_tickets(ticket.client, -1)
         held_ns = now - lease.began_ns
         self.hold.add(held_ns)
-        if held_ns > self._slow_hold_ns and not self.queues.keys().isdisjoint(keys):
-            self._report_slow(SLOW_HOLD, ticket, now, reason)
+        if (
+            held_ns > self._slow_hold_ns
+            and not self.queues.keys().isdisjoint(keys)
+            and self._has_room_for_event(is_slow=True)
+        ):
+            self._report_ticket(SLOW_HOLD, ticket, now, reason=reason)
         return keys

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from ticketing_server.protocol import constants_gen as c
-from ticketing_server.table.deadlines import MS
+from ticketing_server.table.deadlines import MS, NEVER
 from ticketing_server.table.link import Link
+from ticketing_server.table.python.holders import Ticket
 from ticketing_server.table.python.queues import Queue, SharedWaiter, Waiter
 from ticketing_server.table.python.state import WAITERS_PER_REQUEST_ID
 from ticketing_server.table.python.tickets import TicketTable
-from ticketing_server.table.reports import WAITER_GAVE_UP
+from ticketing_server.table.reports import WAITER_BLOCKED, WAITER_GAVE_UP, Event
 
 
 class QueueingTable(TicketTable):
@@ -124,14 +125,46 @@ class QueueingTable(TicketTable):
         self._set_grace(waiter, now + self._limits.reattach_grace_ms * MS)
 
     def _give_up(self, waiter: Waiter, reason: str, now: int) -> None:
-        """Call `_leave` for a waiter that got nothing, and report the slow tickets before it.
-
-        A shared key may have any number of holders, so only the oldest is reported.
-        """
+        """Call `_leave` for a waiter that got nothing, and report each obstacle in its way once."""
         self._leave(waiter)
-        for ticket in dict.fromkeys(map(self.ticket_of, waiter.keys)):
-            if ticket is not None and now - ticket.lease.began_ns > self._slow_hold_ns:
-                self._report_slow(WAITER_GAVE_UP, ticket, now, reason)
+        if self._slow_hold_ns == NEVER:
+            return
+        reported = set()
+        for key in waiter.keys:
+            obstacle = self._obstacle(waiter, key)
+            if obstacle is not None and obstacle not in reported:
+                reported.add(obstacle)
+                self._report_obstacle(obstacle, key, reason, now)
+
+    def _obstacle(self, waiter: Waiter, key: bytes) -> Ticket | Waiter | None:
+        """Return what kept a waiter that has left from a key.
+
+        That is the key's oldest ticket, or else the first waiter in its queue. If grants are
+        paused, the waiter itself stands for the pause.
+        """
+        if (ticket := self.ticket_of(key)) is not None:
+            return ticket
+        if self._pause_end is not None:
+            return waiter
+        first = self.queues[key].first() if key in self.queues else None
+        return first if first is not None and first.joined < waiter.joined else None
+
+    def _report_obstacle(
+        self, obstacle: Ticket | Waiter, key: bytes, reason: str, now: int
+    ) -> None:
+        held_ns = now - obstacle.lease.began_ns if isinstance(obstacle, Ticket) else 0
+        if not self._has_room_for_event(is_slow=held_ns > self._slow_hold_ns):
+            return
+        queue = self.queues.get(key)
+        waiters = 0 if queue is None else queue.attached + queue.detached
+        wait = {"reason": reason, "waited_for": key, "waiters": waiters}
+        if isinstance(obstacle, Ticket):
+            self._report_ticket(WAITER_GAVE_UP, obstacle, now, **wait)
+            return
+        fields: dict[str, object] = {"keys": obstacle.keys, "by": "pause"}
+        if self._pause_end is None:
+            fields.update(by="waiter", client_id=int.from_bytes(obstacle.client, "big"))
+        self.events.append(Event(WAITER_BLOCKED, fields | wait))
 
     def _leave(self, waiter: Waiter) -> None:
         """Remove a waiter from all queues.

@@ -1,0 +1,69 @@
+//! Converts the lock table's events to the names and fields that the Python table reports.
+
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyDict, PyTuple};
+use ticketing_table::counts::{Event, Obstacle};
+
+pub type Named<'py> = (&'static str, Bound<'py, PyDict>);
+
+pub fn convert(py: Python<'_>, event: Event) -> PyResult<Named<'_>> {
+    let fields = PyDict::new(py);
+    let set_keys = |keys: &[Vec<u8>]| {
+        let keys = PyTuple::new(py, keys.iter().map(|key| PyBytes::new(py, key)))?;
+        fields.set_item("keys", keys)
+    };
+    let set_ticket = |token: u64, client: u64, held_ns: u64| {
+        fields.set_item("token", token)?;
+        fields.set_item("client_id", client)?;
+        fields.set_item("held_ns", held_ns)
+    };
+    let name = match event {
+        Event::Ended(name, keys, token, client, held_ns) => {
+            set_keys(&keys)?;
+            set_ticket(token, client, held_ns)?;
+            name
+        }
+        Event::Slow(keys, token, client, held_ns, reason) => {
+            set_keys(&keys)?;
+            set_ticket(token, client, held_ns)?;
+            fields.set_item("reason", reason)?;
+            "slow_hold"
+        }
+        Event::GaveUp(gave_up) => {
+            set_keys(&gave_up.keys)?;
+            match gave_up.obstacle {
+                Obstacle::Ticket {
+                    token,
+                    client,
+                    held_ns,
+                } => set_ticket(token, client, held_ns)?,
+                Obstacle::Waiter { client, .. } => {
+                    fields.set_item("by", "waiter")?;
+                    fields.set_item("client_id", client)?;
+                }
+                Obstacle::Pause => fields.set_item("by", "pause")?,
+            }
+            fields.set_item("reason", gave_up.reason)?;
+            fields.set_item("waited_for", PyBytes::new(py, &gave_up.waited_for))?;
+            fields.set_item("waiters", gave_up.waiters)?;
+            gave_up.name()
+        }
+        Event::OldToken(key, token, client) => {
+            set_keys(&[key])?;
+            fields.set_item("token", token)?;
+            fields.set_item("client_id", client)?;
+            "grace_too_short"
+        }
+        Event::Forbidden(keys, client) => {
+            set_keys(&keys)?;
+            fields.set_item("client_id", client)?;
+            "request_forbidden"
+        }
+        Event::Limit(resource, limit) => {
+            fields.set_item("resource", resource)?;
+            fields.set_item("limit", limit)?;
+            "limit_reached"
+        }
+    };
+    Ok((name, fields))
+}
