@@ -21,7 +21,11 @@ from tools.release.version import current
 
 PAUSE = "localhost/pause:1"
 _TICKETINGD = "deploy/Dockerfile.ticketingd"
-_BASE = ("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase", "python3")
+_BASE = (
+    *("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase", "python3"),
+    # gRPC needs this library, which every Debian image has for apt.
+    "libstdc++6",
+)
 _COMPILER = ("python3-venv", "python3-pip", "gcc", "libc6-dev")
 _TRUST = "/etc/ssl/certs/ca-certificates.crt"
 _PYTHON = """
