@@ -66,6 +66,10 @@ class Teams:
         found = re.findall(rf'\nticketing_{name}{{\w+="(.*)"}} (\S+)', self.server.get("/metrics"))
         return {label: float(value) for label, value in found}
 
+    def failing_files(self) -> dict[str, float]:
+        gauge = self.gauge("reload_failing")
+        return {name: gauge[name] for name in ("secret-file", "access-file")}
+
 
 Start = Callable[..., Teams]
 
@@ -92,8 +96,7 @@ def start(
             settings["engine"] = "native"
         elif program == PYTHON:
             settings["engine"] = "python"
-        without_token = {"TICKETING_HTTP_TOKEN_FILE": ""}
-        return stack.enter_context(Server(program, env=without_token, **settings))
+        return stack.enter_context(Server(program, **settings))
 
     return lambda **more: Teams(launch(**write_team_files(tmp_path) | more), tmp_path, stack)
 
@@ -107,7 +110,7 @@ def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> No
     renamed.ping()
     assert teams.refusal(A) == teams.refusal(NEW) == c.ERROR_AUTH_FAILED
     assert teams.prefix(B) == "b/"
-    assert teams.gauge("reload_failing") == {"secret-file": 0, "access-file": 1}
+    assert teams.failing_files() == {"secret-file": 0, "access-file": 1}
 
     teams.reload("reloaded_in_part", secrets=f"a {A}\n")
     for secret in (A, B, ""):
@@ -116,7 +119,7 @@ def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> No
 
     teams.reload("info reloaded", rules=RULES)
     assert teams.prefix(A) == "a/"
-    assert teams.gauge("reload_failing") == {"secret-file": 0, "access-file": 0}
+    assert teams.failing_files() == {"secret-file": 0, "access-file": 0}
 
 
 def test_a_broken_secret_file_does_not_keep_a_removed_rule(start: Start) -> None:
@@ -125,13 +128,13 @@ def test_a_broken_secret_file_does_not_keep_a_removed_rule(start: Start) -> None
     teams.reload("reloaded_in_part", rules="a *\nops ops/\n")
     assert (teams.prefix(A), teams.prefix(OPS)) == ("a/", "ops/")
     assert teams.refusal(B) == c.ERROR_FORBIDDEN
-    assert teams.gauge("reload_failing") == {"secret-file": 1, "access-file": 0}
+    assert teams.failing_files() == {"secret-file": 1, "access-file": 0}
 
     teams.reload("reloaded_in_part", rules="a other/\nops ops/\n")
     assert teams.refusal(A) == c.ERROR_FORBIDDEN
     teams.reload("it contains no rule", rules="")
     assert teams.prefix(OPS) == "ops/"
-    assert teams.gauge("reload_failing") == {"secret-file": 1, "access-file": 1}
+    assert teams.failing_files() == {"secret-file": 1, "access-file": 1}
 
 
 def test_connections_are_counted_by_secret(start: Start) -> None:
