@@ -88,7 +88,8 @@ namespace Ticketing.Core
                 return;
             if (request.WaitMs == WaitMsTry)
             {
-                var text = $"{Arguments.Quoted(request.ShownKeys)} is not available: it has a holder, a waiter is ahead, or grants are paused";
+                const string why = "it has a holder, a waiter is ahead, or grants are paused";
+                var text = $"{Arguments.Quoted(request.ShownKeys)} is not available: {why}";
                 Requests.Fail(request, new Failure(ErrorKind.Held, text));
                 return;
             }
