@@ -59,7 +59,7 @@ module Ticketing
       return if request.settled
 
       if request.wait_ms == WAIT_MS_TRY
-        why = "it has a holder, a waiter is ahead, or grants are paused"
+        why = 'it has a holder, a waiter is ahead, or grants are paused'
         return @requests.fail(request, HeldError.new("#{Arguments.quoted(request.shown_keys)} is not available: #{why}"))
       end
 
