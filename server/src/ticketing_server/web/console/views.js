@@ -12,7 +12,7 @@ function figure(title, value, unit, more, drawing, marks = []) {
   const [first, second] = marks.map((kind) => h("i", { class: `mark ${kind}` }));
   return h("section", { class: "card figure" },
     h("h2", {}, title),
-    h("p", { class: "value" }, value, h("small", {}, " ", first, unit)),
+    h("p", { class: "value" }, value, " ", h("small", {}, first, unit)),
     h("p", { class: "dim more" }, second, more),
     drawing);
 }
