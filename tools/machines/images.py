@@ -94,6 +94,8 @@ def _stand_ins() -> Path:
     compiler = run("rustc", "-vV")
 
     def make(_: Path) -> None:
+        # An earlier build may have left a container, which would keep its stand-in from going.
+        _buildah("rm", "--all")
         _build_from_text(slim, _PYTHON, small)
         _build_from_text(python, _PYTHON + _LINKER, large)
         text = _RUST.format(python=python, host=re.findall("host: (.*)", compiler)[0])
