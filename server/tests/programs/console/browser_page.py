@@ -7,6 +7,9 @@ from typing import Any
 
 import pytest
 from ticketing_conformance.polling import WAIT_S
+from ticketing_server.dispatcher.interface import Counters
+from ticketing_server.table.python.counts import new_histogram
+from ticketing_server.web.history import INTERVAL_S, History
 
 from tests.programs.marks import only_ticketingd
 from tests.programs.servers import CONSOLE, Server
@@ -56,6 +59,19 @@ class BrowserPage:
         title = TITLES[view]
         self.page.wait_for_function("title => document.title === `${title} · Ticketing`", arg=title)
         return self.page
+
+    def pretend_wait(self, wait_s: float) -> None:
+        """Give the overview a history in which one client has waited this long."""
+        history, waits = History(), new_histogram()
+        history.add(0, Counters(wait={"granted": waits}))
+        waits.add(int(wait_s * 1e9))
+        history.add(INTERVAL_S, Counters(wait={"granted": waits}))
+
+        def add_history(route: Any) -> None:
+            answer = route.fetch()
+            route.fulfill(response=answer, json=answer.json() | {"history": history.fields()})
+
+        self.page.route("**/console/overview*", add_history)
 
     def close(self) -> None:
         assert self.problems == []

@@ -9,9 +9,6 @@ from typing import Any
 import pytest
 import ticketing.sync
 from ticketing_conformance.polling import eventually
-from ticketing_server.dispatcher.interface import Counters
-from ticketing_server.table.python.counts import new_histogram
-from ticketing_server.web.history import INTERVAL_S, History
 
 from tests.plain_client import PlainClient
 from tests.programs.console.browser_page import (
@@ -72,18 +69,9 @@ def test_a_wait_is_shown_as_its_bucket(
     slowest: str,
     highest: str,
 ) -> None:
-    history, waits = History(), new_histogram()
-    history.add(0, Counters(wait={"granted": waits}))
-    waits.add(int(wait_s * 1e9))
-    history.add(INTERVAL_S, Counters(wait={"granted": waits}))
-
-    def add_history(route: Any) -> None:
-        answer = route.fetch()
-        route.fulfill(response=answer, json=answer.json() | {"history": history.fields()})
-
     with patient_server(program) as server:
         opened = BrowserPage(browser, server.http_url)
-        opened.page.route("**/console/overview*", add_history)
+        opened.pretend_wait(wait_s)
         page = opened.show("")
         figure = page.locator(".figure", has_text="Wait for a key")
         assert figure.locator(".value").text_content() == f"{median} median"
