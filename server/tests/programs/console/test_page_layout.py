@@ -59,6 +59,8 @@ def test_a_long_time_stays_in_its_column(program: list[str], browser: Any, tmp_p
         for width in WIDTHS:
             page.set_viewport_size({"width": width, "height": 900})
             page.screenshot(path=tmp_path / f"keys-{width}.png")
-            assert page.locator("td").evaluate_all(OVERFLOWING) == [], width
+            assert page.locator("th, td").evaluate_all(OVERFLOWING) == [], width
+            key, holder = (page.locator("th").nth(at).bounding_box()["width"] for at in (0, 1))
+            assert key > holder, width
         page.unroute_all(behavior="wait")
         opened.close()
