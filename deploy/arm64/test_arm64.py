@@ -39,7 +39,8 @@ def test_a_mixed_cluster_fails_over_in_both_directions(tmp_path: Path) -> None:
         "peer_tls_key": files.server_key,
         "peer_tls_ca": files.ca,
     }
-    settings = ADMIN | {name: str(path) for name, path in tls.items()}
+    settings = {name: str(path) for name, path in tls.items()}
+    settings["admin_listen"] = f"unix:{tmp_path}/{{slot}}.socket"
     with Cluster(ticketingd(), tmp_path, secret=SECRET, **settings) as cluster:
         cluster.nodes[0].program = ARM64
         cluster.start()
