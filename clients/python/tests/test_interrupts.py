@@ -12,6 +12,7 @@ import time
 import types
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from sys import monitoring
 from typing import Any
 
 import pytest
@@ -26,6 +27,7 @@ OWN_FILES = {
     module.__file__
     for module in (ticketing.sync, _sync_ticket, _ticket_facts, base, hook, runner, thread, threads)
 }
+INSTRUCTION = monitoring.events.INSTRUCTION
 
 
 class Interrupt(BaseException):
@@ -40,37 +42,50 @@ def assert_free(client: ticketing.sync.Client, moment: object) -> None:
         pytest.fail(f"interrupted at {moment}: the key is still held")
 
 
-def returns_a_ticket(frame: types.FrameType) -> bool:
-    """Return whether the frame is at the `return` that passes a ticket to its caller.
+def returns_a_ticket(code: types.CodeType, offset: int) -> bool:
+    """Return whether an instruction is the `return` that passes a ticket to its caller.
 
     CPython runs no signal handler there, and no `try` statement can cover it.
     """
-    code = frame.f_code
-    is_return = dis.opname[code.co_code[frame.f_lasti]] == "RETURN_VALUE"
+    is_return = dis.opname[code.co_code[offset]] == "RETURN_VALUE"
     return is_return and code.co_name in ("call", "_ticket_of", "_acquire", "acquire")
 
 
 class Tracer:
-    """A trace function that raises Interrupt on the n-th trace event in the client's code."""
+    """A block that raises Interrupt at this thread's n-th instruction in the client's code.
 
-    def __init__(self, interrupt_at: int, before: Callable[[], object] = lambda: None) -> None:
+    `sys.settrace` won't do: it stops reporting instructions once a thread has had a profiler.
+    """
+
+    def __init__(
+        self, interrupt_at: int, before: Callable[[], object] = lambda: None, spare: str = ""
+    ) -> None:
         self._left = interrupt_at
         self._before = before
+        # Python discards a finalizer's exception.
+        self._spared = ("__del__", spare)
+        self._thread = threading.get_ident()
         self.moment = ""
 
-    def __call__(self, frame: types.FrameType, event: str, _arg: object) -> Any:
-        # Python discards a finalizer's exception.
-        if frame.f_code.co_filename not in OWN_FILES or frame.f_code.co_name == "__del__":
-            return None
-        frame.f_trace_opcodes = True
-        if returns_a_ticket(frame):
-            return self
+    def __enter__(self) -> None:
+        monitoring.use_tool_id(monitoring.DEBUGGER_ID, "interrupts")
+        monitoring.register_callback(monitoring.DEBUGGER_ID, INSTRUCTION, self._step)
+        monitoring.set_events(monitoring.DEBUGGER_ID, INSTRUCTION)
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> bool:
+        monitoring.free_tool_id(monitoring.DEBUGGER_ID)
+        return kind is Interrupt
+
+    def _step(self, code: types.CodeType, offset: int) -> None:
+        if code.co_filename not in OWN_FILES or threading.get_ident() != self._thread:
+            return
+        if code.co_name in self._spared or returns_a_ticket(code, offset):
+            return
         self._left -= 1
         if self._left == 0:
-            self.moment = f"{frame.f_code.co_qualname}:{frame.f_lineno} ({event})"
+            self.moment = f"{code.co_qualname}:{sys._getframe(1).f_lineno} (offset {offset})"
             self._before()
             raise Interrupt
-        return self
 
 
 def use_and_keep(client: ticketing.sync.Client, tracer: Tracer) -> bool:
@@ -78,18 +93,9 @@ def use_and_keep(client: ticketing.sync.Client, tracer: Tracer) -> bool:
 
     Keep a reference to the ticket, so that garbage collection can't release it and hide a leak.
     """
-    ticket = None
-    try:
-        sys.settrace(tracer)
-        with client.acquire("k", wait_timeout=LONG) as ticket:
-            pass
-        sys.settrace(None)
-    except Interrupt:
+    with tracer, client.acquire("k", wait_timeout=LONG) as _ticket:
         pass
-    finally:
-        sys.settrace(None)
     assert_free(client, tracer.moment)
-    del ticket  # Keeps the ticket reachable until here.
     return bool(tracer.moment)
 
 
@@ -100,7 +106,7 @@ def test_an_interrupt_at_any_step_leaves_nothing_behind(server: ServerThread) ->
     with ticketing.sync.connect(server.url, lease=10 * LONG) as client:
         while use_and_keep(client, Tracer(steps + 1)):
             steps += 1
-    assert steps > 100
+    assert steps > 500
 
 
 class Bystander:
@@ -154,7 +160,7 @@ def test_an_interrupt_at_any_step_of_a_lazy_clients_first_call_harms_no_other_ca
                     break
                 bystander.call.result(LONG)
             assert_ended(client_threads() - earlier)
-    assert step > 500
+    assert step > 1000
 
 
 @pytest.mark.parametrize("name", ["ticketing-logs", "ticketing-client"])
@@ -185,21 +191,13 @@ def test_a_release_that_has_begun_outlasts_an_interrupt_at_any_step(server: Serv
     """REQ-STOP-CLEAN: no `with` block protects this ticket."""
     with ticketing.sync.connect(server.url, lease=10 * LONG) as client:
         for step in itertools.count(1):
-            ticket, tracer = client.acquire("k"), Tracer(step)
-            try:
-                sys.settrace(
-                    lambda frame, *rest, tracer=tracer: (
-                        None if frame.f_code.co_name == "release" else tracer(frame, *rest)
-                    )
-                )
+            ticket, tracer = client.acquire("k"), Tracer(step, spare="release")
+            with tracer:
                 ticket.release()
+            if not tracer.moment:
                 break
-            except Interrupt:
-                pass
-            finally:
-                sys.settrace(None)
             assert_free(client, tracer.moment)
-    assert step > 50
+    assert step > 150
 
 
 @pytest.mark.skipif(not hasattr(signal, "setitimer"), reason="needs POSIX timers")
