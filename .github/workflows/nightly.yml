@@ -12,7 +12,7 @@ jobs:
         level: [full, before-release]
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/toolchains
         with: { level: "${{ matrix.level }}" }
@@ -20,5 +20,5 @@ jobs:
       - run: sudo git config --system --add safe.directory '*'
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ./nox -s ${{ matrix.level }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with: { name: "logs-${{ matrix.level }}", path: .nox/logs, include-hidden-files: true }

@@ -15,7 +15,7 @@ jobs:
         level: [full, before-release]
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/toolchains
         with: { level: "${{ matrix.level }}" }
@@ -26,7 +26,7 @@ jobs:
   packages:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/toolchains
       - run: ./nox -s release -- check ${TAG:+"$TAG"}
@@ -41,7 +41,7 @@ jobs:
           output-file: packages/sbom/ticketing.spdx.json
           upload-artifact: false
           upload-release-assets: false
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           # The next job builds the compiled packages for every platform.
@@ -66,10 +66,11 @@ jobs:
     timeout-minutes: 90
     steps:
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
-      - uses: actions/setup-python@v6
-        with: { python-version: "3.13" }
+      - uses: actions/setup-python@v7
+        with: { python-version-file: .python-version }
+      - run: rustup default 1.100.1
       - if: runner.os == 'Linux'
         run: |
           sudo apt-get update && sudo apt-get install -y musl-tools
@@ -84,7 +85,7 @@ jobs:
         run: |
           sudo apt-get install -y ./packages/ticketingd/ticketingd_*.deb
           systemd-analyze verify ticketing.service ticketing-backup.timer
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.os }}
           path: |
@@ -97,13 +98,15 @@ jobs:
     # Git needs this permission even for a dry run.
     permissions: { contents: write }
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with: { python-version-file: .python-version }
+      - uses: actions/download-artifact@v8
         with: { pattern: "packages*", path: packages, merge-multiple: true }
       - run: ./nox -s release -- build downloads
       - run: ./nox -s release -- publish downloads --dry-run
       - run: ./nox -s release -- publish go --dry-run
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: { name: downloads, path: packages/downloads }
 
   dry-run:
@@ -127,14 +130,18 @@ jobs:
     permissions: { contents: read, packages: write, id-token: write }
     env: { DRY_RUN: "true" }
     steps: &publish
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with: { pattern: "packages*", path: packages, merge-multiple: true }
-      # Twine and npm log in by themselves. npm can since 11.5.1, which Node.js 22 lacks.
+      - uses: actions/setup-python@v7
+        with: { python-version-file: .python-version }
+      # Twine and npm log in by themselves.
       - if: matrix.name == 'javascript'
-        uses: actions/setup-node@v5
-        with: { node-version: 24 }
+        uses: actions/setup-node@v7
+        with: { node-version: 26 }
+      - if: matrix.name == 'rust'
+        run: rustup default 1.100.1
       - if: matrix.name == 'rust'
         id: crates
         uses: rust-lang/crates-io-auth-action@v1
@@ -170,8 +177,10 @@ jobs:
     runs-on: ubuntu-24.04
     permissions: { contents: write }
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with: { python-version-file: .python-version }
+      - uses: actions/download-artifact@v8
         with: { name: downloads, path: packages/downloads }
       - run: ./nox -s release -- publish go
       - run: ./nox -s release -- publish downloads

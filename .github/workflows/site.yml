@@ -8,11 +8,11 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/toolchains
       - run: ./nox -s docs -- --api
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with: { path: build/site }
   deploy:
     needs: build
@@ -21,4 +21,4 @@ jobs:
     environment: { name: github-pages, url: "${{ steps.pages.outputs.page_url }}" }
     steps:
       - id: pages
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
