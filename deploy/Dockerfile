@@ -2,10 +2,10 @@
 #
 # You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volumes.
 # It needs TICKETING_SECRET (or a secret file), and either TLS or TICKETING_ALLOW_PLAINTEXT=on.
-FROM rust:1.95-slim-trixie AS rust
+FROM rust:1.100-slim-trixie AS rust
 
 # Unlike the slim image, this one has the linker that Rust needs.
-FROM python:3.13-trixie AS build
+FROM python:3.14-trixie AS build
 COPY --from=rust /usr/local/cargo /usr/local/cargo
 COPY --from=rust /usr/local/rustup /usr/local/rustup
 ENV CARGO_HOME=/usr/local/cargo \
@@ -25,7 +25,7 @@ COPY pyproject.toml README.md /source/
 COPY src /source/src
 RUN pip --python /opt/ticketing/bin/python install --no-cache-dir "/source[fast,admin]"
 
-FROM python:3.13-slim-trixie
+FROM python:3.14-slim-trixie
 COPY --from=build /opt/ticketing /opt/ticketing
 # The container may run as another user. The admin socket itself is open only to the server's user.
 RUN install -d -o 10001 -g 10001 /var/lib/ticketing \

@@ -60,8 +60,8 @@ function installSteps(plan) {
   const python = plan.isMemory ? [] : pythonCommands(plan);
   const needsRoot = plan.platform === "systemd" && !plan.isPackaged;
   const needs = [
-    ...(hasRust ? ["Rust 1.88 or newer", "a C compiler"] : []),
-    ...(plan.isMemory ? [] : ["Python 3.11 or newer (on Debian and Ubuntu, also python3-venv)"]),
+    ...(hasRust ? ["Rust 1.100 or newer", "a C compiler"] : []),
+    ...(plan.isMemory ? [] : ["Python 3.14 or newer"]),
   ];
   const machines = plan.isLocal || plan.isContainer ? "" : plan.isCluster ? " on each machine" : " on the server's machine";
   const install = {
@@ -72,7 +72,7 @@ function installSteps(plan) {
       ` Run this${needsRoot ? " as root" : ""} in the root of the clone${plan.isPackaged ? ", once" : machines}.` +
       ` It moves to the folder ${SETUP} next to the clone. Run all later steps there, also in new terminals.` +
       " If you already have a folder from these steps, start in that folder instead." +
-      (needsRoot ? " Use the system's Python, because the service can't read home folders." : ""),
+      (needsRoot ? " The service can't run a Python in a home folder; docs/install.md says how to get another." : ""),
     blocks: [{ id: "install", name: "Install commands", lines: chained([move, ...(hasRust ? [[build]] : []), ...python]) }],
   };
   const installPackage = {

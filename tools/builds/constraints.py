@@ -19,7 +19,7 @@ def main(options: list[str]) -> None:
     resolved = environment.folder / "resolved.txt"
     resolved.write_bytes(CONSTRAINTS.read_bytes())
     command = [str(environment.bin / "uv"), "pip", "compile", *map(str, listings)]
-    command += ["--universal", "--python-version=3.11", f"--output-file={resolved}"]
+    command += ["--universal", "--python-version=3.14", f"--output-file={resolved}"]
     command += ["--quiet", "--no-header", "--no-annotate", *(options or ["--upgrade"])]
     subprocess.run(command, cwd=ROOT, check=True)
     pins = [line for line in resolved.read_text().splitlines(keepends=True) if line[0].isalnum()]

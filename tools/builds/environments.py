@@ -59,10 +59,11 @@ class Environment:
     def install(self, what: str, words: Sequence[str], inputs: Iterable[Path]) -> None:
         """Run `pip install`, unless `inputs` are as they were when `what` was last installed.
 
-        The environment is made anew if it has moved, or if its first installation didn't finish.
+        The environment is made anew if it has moved, if another Python made it, or if its first
+        installation didn't finish.
         """
-        made_in = self.folder / "made-in"
-        if not (shutil.which("python", path=self.bin) and _holds(made_in, str(self.folder))):
+        made_in, origin = self.folder / "made-in", f"{self.folder}\n{sys.version}"
+        if not (shutil.which("python", path=self.bin) and _holds(made_in, origin)):
             subprocess.run([sys.executable, "-m", "venv", "--clear", self.folder], check=True)
         stamp = self.folder / "installed" / what
         wanted = digest([*inputs, CONSTRAINTS]) + " ".join(words)
@@ -76,7 +77,7 @@ class Environment:
             self.pip("install", *words)
         stamp.parent.mkdir(exist_ok=True)
         stamp.write_bytes(os.fsencode(wanted))
-        made_in.write_bytes(os.fsencode(self.folder))
+        made_in.write_bytes(os.fsencode(origin))
 
 
 def _holds(file: Path, text: str) -> bool:

@@ -2,7 +2,7 @@
 
 A tool that is on the PATH is used as it is. Most others come from distribution packages, and the
 rest from conda-forge or npm, if micromamba or npm is installed.
-`TOOLS` includes a language's toolchain only if the available version is new enough for the client.
+The distribution's compilers are too old for most clients, so a missing one is only named.
 """
 
 from __future__ import annotations
@@ -13,22 +13,25 @@ import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ticketing_conformance.adapters.languages import ROOT_DIR
 from ticketing_spec.own_tools import FOLDER, PROGRAMS
 
-from tools.builds.versions import numbers
+from tools.builds.versions import lacks, numbers
 
 POSTGRESQL_VERSIONS = Path("/usr/lib/postgresql")
 """Debian installs each version's server here, and doesn't put it on the PATH."""
-PYTHONS = ("python3.11", "python3.15")
-"""The oldest and the newest CPython. The client's exit hook relies on undocumented behaviour."""
+NEWEST_PYTHON = "python3.15"
+"""Users have it, but `.python-version` must name a Python on which the fuzzer runs."""
+NOT_INSTALLED = ("cc", "c++", "cmake", "javac", "mvn", "go", "node", "cargo")
+"""The toolchains that you must install yourself."""
 ZOOKEEPER_JAR = Path("/usr/share/java/zookeeper.jar")
 NGINX_STREAM = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 KUBERNETES = FOLDER / "conda" / "kubernetes"
+ARM64 = "aarch64-unknown-linux-gnu"
 RUST_FOR_ARM64 = FOLDER / "conda" / "rust-for-arm64"
 
 
@@ -53,9 +56,13 @@ class Tool:
     """The program that `command` installs. A launcher with the name `probe` starts it."""
     must_be_own: bool = False
     """Whether only our launcher counts, and not the system's program of that name."""
+    has_substitute: Callable[[], bool] | None = None
+    """Says whether something else is installed that makes the tool unnecessary."""
 
     def is_there(self) -> bool:
         """Return whether the tool is already installed."""
+        if self.has_substitute and self.has_substitute():
+            return True
         found, launcher = find_program(self.probe), PROGRAMS / self.probe
         if self.executable and (self.must_be_own or found == str(launcher)):
             return launcher.exists() and self.executable.exists()
@@ -67,6 +74,15 @@ def find_program(name: str) -> str | None:
     found = POSTGRESQL_VERSIONS.glob("[0-9]*/bin")
     folders = sorted(found, key=lambda it: numbers(it.parent.name), reverse=True)
     return shutil.which(name) or shutil.which(name, path=os.pathsep.join(map(str, folders)))
+
+
+def has_arm64_target() -> bool:
+    """Return whether the Rust on the PATH has arm64's standard library, as rustup can add it."""
+    if shutil.which("rustc") is None:
+        return False
+    command = ["rustc", "--print=target-libdir", f"--target={ARM64}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    return done.returncode == 0 and Path(done.stdout.strip()).is_dir()
 
 
 def from_conda(name: str, what_for: str, program: str, package: str, path: str = "") -> Tool:
@@ -115,15 +131,12 @@ def _launcher(executable: Path) -> str:
 
 
 TOOLS = (
-    Tool("C compiler", "load generator, C constants", "gcc", ("gcc", "libc6-dev")),
     Tool("make", "load generator", "make", ("make",)),
-    Tool("C++ compiler", "C client, fuzzing in Rust", "g++", ("g++",)),
-    Tool("CMake", "C client", "cmake", ("cmake",)),
     Tool("pkg-config", "C client", "pkg-config", ("pkg-config",)),
     Tool("OpenSSL", "TLS of the C client", "/usr/include/openssl/ssl.h", ("libssl-dev",)),
     Tool("openssl", "checks the server's certificates", "openssl", ("openssl",)),
-    Tool("clang", "C sanitizers", "clang", ("clang",)),
-    Tool("libFuzzer", "C client", "/usr/share/doc/libclang-rt-dev", ("libclang-rt-dev",)),
+    Tool("Clang", "C sanitizers", "clang-22", ("clang-22",)),
+    Tool("libFuzzer", "C client", "/usr/share/doc/libclang-rt-22-dev", ("libclang-rt-22-dev",)),
     Tool("Valgrind", "C client", "valgrind", ("valgrind",)),
     Tool("libabigail", "the API check of the C client", "abidiff", ("abigail-tools",)),
     Tool("Doxygen", "API pages of the C client", "doxygen", ("doxygen",)),
@@ -151,8 +164,6 @@ TOOLS = (
     ),
     Tool("Sidekiq", "its recipe", "sidekiq", ("ruby-sidekiq", "ruby-railties", "ruby-activejob")),
     Tool("Active Record", "its recipe", "/usr/share/doc/ruby-pg", ("ruby-activerecord", "ruby-pg")),
-    Tool("Java", "the Java client", "javac", ("openjdk-17-jdk-headless",)),
-    Tool("Maven", "tests and package of the Java client", "mvn", ("maven",)),
     Tool("GnuPG", "signing of the Java packages", "gpg-agent", ("gnupg",)),
     from_conda(
         ".NET SDK",
@@ -167,10 +178,6 @@ TOOLS = (
         "dotnet10",
         "dotnet-sdk=10 dotnet-aspnetcore=10",
         "lib/dotnet/dotnet",
-    ),
-    *(
-        from_conda("CPython", "the client's exit hook", name, name.replace("python", "python="))
-        for name in PYTHONS
     ),
     from_conda("Bun", "the JavaScript client", "bun", "bun=1"),
     from_conda("Deno", "the JavaScript client", "deno", "deno=2"),
@@ -194,6 +201,7 @@ TOOLS = (
     ),
 )
 FULL_TOOLS = (
+    from_conda("CPython", "the newest Python", NEWEST_PYTHON, "python=3.15"),
     Tool("HAProxy", "the page on load balancers", "haproxy", ("haproxy",)),
     Tool("nginx", "the same page", str(NGINX_STREAM), ("nginx", "libnginx-mod-stream")),
 )
@@ -221,12 +229,16 @@ ARM64_TOOLS = (
         ("gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"),
     ),
     Tool("QEMU for arm64", "its program", "qemu-aarch64-static", ("qemu-user-static",)),
-    off_the_path(
-        "Rust for arm64",
-        "the arm64 package",
-        RUST_FOR_ARM64,
-        "cargo",
-        "rust=1.94 rust-std-aarch64-unknown-linux-gnu=1.94",
+    replace(
+        # conda-forge has no newer standard library for arm64.
+        off_the_path(
+            "Rust for arm64",
+            "the arm64 package",
+            RUST_FOR_ARM64,
+            "cargo",
+            f"rust=1.94 rust-std-{ARM64}=1.94",
+        ),
+        has_substitute=has_arm64_target,
     ),
 )
 BENCH_TOOLS = (Tool("ZooKeeper", "the bench's peer", str(ZOOKEEPER_JAR), ("zookeeper",)),)
@@ -285,10 +297,11 @@ def run_command(tool: Tool, root: Path = ROOT_DIR) -> bool:
     return True
 
 
-def main(tools: Sequence[Tool] = TOOLS, own: Sequence[str] = ()) -> int:
+def main(tools: Sequence[Tool], own: Sequence[str] = (), toolchains: Sequence[str] = ()) -> int:
     """Install all missing tools, and return 1 if any are still missing afterwards.
 
-    The programs in `own` are installed even if the system has them.
+    The programs in `own` are installed even if the system has them. Those in `toolchains` are only
+    checked.
     """
     tools = [replace(tool, must_be_own=tool.probe in own) for tool in tools]
     before = missing(tools)
@@ -299,11 +312,14 @@ def main(tools: Sequence[Tool] = TOOLS, own: Sequence[str] = ()) -> int:
         if tool.command:
             run_command(tool)
     still = missing(tools)
+    unusable = [reason for reason in map(lacks, toolchains) if reason]
+    for reason in unusable:
+        print(f"install this toolchain yourself: {reason}")
     print(
         f"{len(tools) - len(still)} of {len(tools)} tools are installed"
         + (f"; still missing: {', '.join(tool.name for tool in still)}" if still else "")
     )
-    return 1 if still else 0
+    return 1 if still or unusable else 0
 
 
 if __name__ == "__main__":
@@ -318,4 +334,4 @@ if __name__ == "__main__":
         help=f"install it even if the system has it; to use it, put {PROGRAMS} first on the PATH",
     )
     options = parser.parse_args()
-    sys.exit(main((*TOOLS, *LEVEL_TOOLS.get(options.level, ())), options.own))
+    sys.exit(main((*TOOLS, *LEVEL_TOOLS.get(options.level, ())), options.own, NOT_INSTALLED))

@@ -13,19 +13,19 @@ from collections.abc import Sequence
 from functools import cache
 
 MINIMUMS = {
-    # The Rust client runs on earlier versions, but its tests need the server.
-    "cargo": "1.88",
-    "rustc": "1.88",
-    # The library runs on earlier versions of 20, but its tests need `--test-concurrency`.
-    "node": "20.10",
-    "go": "1.24",
+    "cargo": "1.100",
+    "rustc": "1.100",
+    "node": "26",
+    "go": "1.27",
     "ruby": "3.1",
-    "javac": "17",
+    "javac": "25",
+    "mvn": "3.10",
     "dotnet": "8",
-    # The library needs only 3.16, but its tests need `ctest --output-junit`.
-    "cmake": "3.21",
+    "cmake": "4.4",
+    "cc": "16",
+    "c++": "16",
 }
-_VERSION_FLAGS = {"go": "version", "javac": "-version"}
+_VERSION_FLAGS = {"go": "version", "javac": "-version", "cc": "-dumpversion", "c++": "-dumpversion"}
 _VERSION = re.compile(r"\d+(\.\d+)*")
 _ANSWER_S = 300
 

@@ -1,7 +1,7 @@
 """Builds the project's images with buildah, on stand-ins for the base images.
 
-No container registry is contacted. A stand-in has Debian's packages and this machine's Rust where
-the official image has its own.
+No container registry is contacted. A stand-in has Debian's packages, conda-forge's Python and this
+machine's Rust where the official image has its own.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ from tools.release.version import current
 PAUSE = "localhost/pause:1"
 _TICKETINGD = "deploy/Dockerfile.ticketingd"
 _BASE = (
-    *("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase", "python3"),
+    *("base-files", "base-passwd", "dash", "coreutils", "libc-bin", "netbase"),
     # gRPC needs this library, which every Debian image has for apt.
     "libstdc++6",
 )
-_COMPILER = ("python3-venv", "python3-pip", "gcc", "libc6-dev")
+_COMPILER = ("gcc", "libc6-dev")
 _TRUST = "/etc/ssl/certs/ca-certificates.crt"
 _PYTHON = """
 FROM scratch
 COPY . /
-ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin
-RUN mkdir -p /usr/local/bin && ln -s /usr/bin/python3 /usr/local/bin/python \\
-    && python -m compileall -q /usr/lib/python3.*
+COPY --from=python bin /usr/local/bin
+COPY --from=python lib /usr/local/lib
+ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
 """
 _LINKER = "RUN ln -s gcc /usr/bin/cc\n"
 _RUST = """
@@ -72,10 +72,10 @@ def _build(tag: str, dockerfile: str | Path, context: Path, *options: str) -> No
     _buildah("rmi", "--prune")
 
 
-def _build_from_text(tag: str, text: str, context: Path) -> None:
+def _build_from_text(tag: str, text: str, context: Path, *options: str) -> None:
     with NamedTemporaryFile("w") as file:
         print(text, file=file, flush=True)
-        _build(tag, file.name, context)
+        _build(tag, file.name, context, *options)
 
 
 def _save(image: str, tag: str, folder: Path) -> None:
@@ -87,8 +87,21 @@ def _base_images() -> list[str]:
     return re.findall(r"(?m)^FROM (\S+)", (ROOT / "deploy/Dockerfile").read_text("utf-8"))
 
 
+def _python(image: str) -> Path:
+    """Return the folder with an image's version of Python, made to run in `/usr/local`."""
+    version = re.findall(r":([\d.]+)", image)[0]
+
+    def make(folder: Path) -> None:
+        create = ("micromamba", "create", "--yes", "--quiet", f"--prefix={folder / 'local'}")
+        source = ("--override-channels", "--channel=conda-forge", f"python={version}", "pip")
+        run(*create, "--relocate-prefix=/usr/local", "--always-copy", *source)
+
+    return cached("python", [version], make) / "local"
+
+
 def _stand_ins() -> Path:
     rust, python, slim = names = _base_images()
+    with_python = f"--build-context=python={_python(python)}"
     small = root_folder("python-root", "extract", _BASE)
     large = root_folder("compiler-root", "extract", (*_BASE, *_COMPILER))
     compiler = run("rustc", "-vV")
@@ -96,8 +109,8 @@ def _stand_ins() -> Path:
     def make(_: Path) -> None:
         # An earlier build may have left a container, which would keep its stand-in from going.
         _buildah("rm", "--all")
-        _build_from_text(slim, _PYTHON, small)
-        _build_from_text(python, _PYTHON + _LINKER, large)
+        _build_from_text(slim, _PYTHON, small, with_python)
+        _build_from_text(python, _PYTHON + _LINKER, large, with_python)
         text = _RUST.format(python=python, host=re.findall("host: (.*)", compiler)[0])
         _build_from_text(rust, text, Path(run("rustc", "--print=sysroot")))
 

@@ -16,7 +16,7 @@ from ticketing_conformance.polling import WAIT_S
 
 from tools.builds import environments
 from tools.builds.environments import CONSTRAINTS, ENGINE, ROOT, Environment
-from tools.builds.versions import MINIMUMS, numbers
+from tools.builds.versions import MINIMUMS
 from tools.checks.levels import parts_of
 from tools.checks.runner import SKIPPED_EXIT, Part, Runner
 from tools.lint import c_client
@@ -38,12 +38,13 @@ def run(*words, cwd=ROOT, **variables):
 @pytest.mark.parametrize(
     ("program", "answer", "reason"),
     [
-        ("cargo", "echo cargo 1.75.0", "cargo 1.88 or newer is needed (found 1.75.0)"),
+        ("cargo", "echo cargo 1.75.0", "cargo 1.100 or newer is needed (found 1.75.0)"),
         ("cargo", "echo cargo 1.100.0", ""),
-        ("cargo", "exit 1", "cargo 1.88 or newer is needed (`cargo --version` fails)"),
-        ("node", "echo v18.20.4", "node 20.10 or newer is needed (found 18.20.4)"),
-        ("go", "echo go version go1.24 linux/amd64", ""),
-        ("javac", "echo javac 1.8.0_392 >&2", "javac 17 or newer is needed (found 1.8.0)"),
+        ("cargo", "exit 1", "cargo 1.100 or newer is needed (`cargo --version` fails)"),
+        ("node", "echo v18.20.4", "node 26 or newer is needed (found 18.20.4)"),
+        ("go", "echo go version go1.27 linux/amd64", ""),
+        ("javac", "echo javac 1.8.0_392 >&2", "javac 25 or newer is needed (found 1.8.0)"),
+        ("mvn", "echo Apache Maven 3.8.7", "mvn 3.10 or newer is needed (found 3.8.7)"),
     ],
 )
 def test_a_tool_that_is_too_old_fails_the_check_of_ci(program, answer, reason, tmp_path):
@@ -91,13 +92,17 @@ def test_a_skipped_command_gives_its_reason_beside_the_part(tmp_path, capsys):
 
 
 def test_the_minimums_are_those_that_the_packages_state():
-    programs = {"javascript": "node", "java": "javac", "csharp": "dotnet"}
+    programs = {"javascript": "node", "java": "javac", "csharp": "dotnet", "rust": "cargo"}
     for name in (*programs, "go", "ruby"):
         stated = load_languages()[name].runs_on.split()[-1]
         assert f"{MINIMUMS[programs.get(name, name)]}.".startswith(f"{stated}.")
-    assert numbers(load_languages()["rust"].runs_on) <= numbers(MINIMUMS["cargo"])
     workspace = tomllib.loads((ENGINE / "Cargo.toml").read_text())["workspace"]
     assert workspace["package"]["rust-version"] == MINIMUMS["cargo"]
+    python = (ROOT / ".python-version").read_text().strip()
+    assert load_languages()["python"].runs_on == f"Python {python}"
+    for package in ("spec", "server", "server/engine", "conformance", "clients/python"):
+        manifest = tomllib.loads((ROOT / package / "pyproject.toml").read_text())
+        assert manifest["project"]["requires-python"] == f">={python}"
 
 
 def test_every_python_tool_is_pinned_within_its_range():
@@ -120,7 +125,7 @@ def python(tmp_path):
         tmp_path / "python",
         f"""
         case "$*" in *"${{FAIL:-no failure}}"*) exit 1; esac
-        [ "$1" = -m ] || exit 0
+        [ "$1" = -m ] || exec echo "$0"
         echo "$2" >> '{tmp_path}/calls'
         for folder; do :; done
         if [ "$2" = venv ]; then rm -rf "$folder"; mkdir -p "$folder/bin"; cp "$0" "$folder/bin"; fi
@@ -137,7 +142,9 @@ def take_calls(python):
 
 def test_nox_recovers_from_an_interruption_and_from_a_move(python, tmp_path):
     clone = tmp_path / "a clone é"
-    (clone / "clients/c/build").mkdir(parents=True)
+    builds = ("clients/c/build", "clients/rust/target", "server/engine/target")
+    for build in builds:
+        (clone / build / "any-layout").mkdir(parents=True)
     shutil.copy(ROOT / "nox", clone)
     assert run(clone / "nox", PYTHON=python, FAIL="pip install").returncode == 1
     assert take_calls(python) == ["venv"]
@@ -145,11 +152,31 @@ def test_nox_recovers_from_an_interruption_and_from_a_move(python, tmp_path):
     assert take_calls(python) == ["venv", "pip", "nox"]
     run(clone / "nox", PYTHON=python)
     assert take_calls(python) == ["nox"]
-    assert (clone / "clients/c/build").exists()
+    assert all((clone / build).exists() for build in builds)
     moved = clone.rename(tmp_path / "moved")
     run(moved / "nox", PYTHON=python)
     assert take_calls(python) == ["venv", "pip", "nox"]
-    assert not (moved / "clients/c/build").exists()
+    assert not any((moved / build).exists() for build in builds)
+
+
+def test_nox_replaces_an_environment_whose_python_is_too_old(python, tmp_path):
+    shutil.copy(ROOT / "nox", tmp_path)
+    run(tmp_path / "nox", PYTHON=python)
+    take_calls(python)
+    script(tmp_path / ".nox/bootstrap/bin/python", "exit 1")
+    run(tmp_path / "nox", PYTHON=python)
+    assert take_calls(python) == ["venv", "pip", "nox"]
+
+
+def test_nox_finds_a_python_that_pyenv_hides_in_the_clone(python, tmp_path):
+    (clone := tmp_path / "clone").mkdir()
+    for name in ("nox", ".python-version"):
+        shutil.copy(ROOT / name, clone)
+    script(tmp_path / "shims/python3", f'test ! -e .python-version && exec {python} "$@"')
+    for name in ("python3.14", "python3.15"):
+        script(tmp_path / "shims" / name, "exit 1")
+    run(clone / "nox", PATH=f"{tmp_path / 'shims'}:{os.defpath}", PYTHON="")
+    assert take_calls(python) == ["venv", "pip", "nox"]
 
 
 def test_an_environment_recovers_from_a_failed_install_and_from_a_move(
@@ -169,6 +196,8 @@ def test_an_environment_recovers_from_a_failed_install_and_from_a_move(
     assert "the ranges are used" in capsys.readouterr().out
     assert install(work) == []
     assert install(work.rename(tmp_path / "moved")) == ["venv", "pip"]
+    monkeypatch.setattr(sys, "version", "a newer Python")
+    assert install(tmp_path / "moved") == ["venv", "pip"]
 
 
 @pytest.fixture

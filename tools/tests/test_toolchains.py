@@ -119,6 +119,19 @@ def test_our_own_build_can_be_demanded_beside_that_of_the_system(system, tmp_pat
     assert (tmp_path / "bin/ours").exists()
 
 
+def test_a_toolchain_that_is_missing_or_old_is_named_and_not_installed(system, capsys):
+    script(system / "cmake", "echo cmake version 3.25.1")
+    lacks.cache_clear()
+    try:
+        assert toolchains.main([], toolchains=["cmake", "no-such-compiler"]) == 1
+    finally:
+        lacks.cache_clear()
+    printed = capsys.readouterr().out
+    assert "yourself: cmake 4.4 or newer is needed (found 3.25.1)" in printed
+    assert "yourself: no-such-compiler is not installed" in printed
+    assert not {tool.probe for tool in TOOLS} & {*toolchains.NOT_INSTALLED, "gcc", "g++"}
+
+
 @pytest.mark.skipif(not shutil.which("dpkg-deb"), reason="dpkg-deb is missing")
 @pytest.mark.parametrize("holder", ["own", "server"], ids=["Debian 13", "Debian 12"])
 def test_a_program_is_unpacked_from_its_own_package_if_there_is_one(holder, system, tmp_path):

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from hashlib import sha256
+from importlib.util import find_spec
 from pathlib import Path
 
 from ticketing_fuzz.rust import CRATES, RUST_TARGETS, RustTarget, missing_tool
@@ -38,6 +39,7 @@ MEMORY_MIB_MAX = 1024
 SEED = 1 if "CI" in os.environ else 0
 """The fuzzer's seed, or 0 for a random one. CI always uses the same seed, so that new failures can
 be attributed to code changes."""
+_NO_ATHERIS = "atheris is not installed; it needs Linux and Python 3.14"
 _START_SECONDS = 600
 _RUNS = re.compile(r"stat::number_of_executed_units:\s+(\d+)")
 _MEMORY = re.compile(r"stat::peak_rss_mb:\s+(\d+)")
@@ -166,9 +168,12 @@ def main() -> int:
         parser.error(f"--input must be a file (got {options.input})")
     if options.seconds < 1:
         parser.error(f"--seconds must be at least 1 (got {options.seconds})")
-    skipped = chosen & RUST_TARGETS.keys() if missing_tool() else set()
-    if skipped:
-        print(f"skipped {', '.join(sorted(skipped))}: {missing_tool()}", flush=True)
+    no_atheris = "" if options.input or find_spec("atheris") else _NO_ATHERIS
+    skipped: set[str] = set()
+    for targets, reason in ((set(TARGETS), no_atheris), (set(RUST_TARGETS), missing_tool())):
+        if reason and (left_out := chosen & targets):
+            print(f"skipped {', '.join(sorted(left_out))}: {reason}", flush=True)
+            skipped |= left_out
     names = [name for name in ALL_TARGETS if name in chosen - skipped]
     if not names:
         return 1

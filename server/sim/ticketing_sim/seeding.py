@@ -108,5 +108,4 @@ class _Finder(MetaPathFinder):
         found = self._files.get(fullname)
         if found is None:
             return None
-        loader = _Loader(self._patches, fullname, found)
-        return importlib.util.spec_from_file_location(fullname, found, loader=loader)
+        return importlib.util.spec_from_loader(fullname, _Loader(self._patches, fullname, found))
