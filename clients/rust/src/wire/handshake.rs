@@ -7,7 +7,7 @@ use super::constants_gen::{
 };
 use super::requests::begin;
 use super::{malformed, Malformed};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 /// The first message that a server sends.
