@@ -13,7 +13,7 @@ import pytest
 from chart import KUBECTL, SLOTS, Release, lock_user, steps, with_values
 from manual import choose_grace_and_token, steps_in
 
-from tools.builds.released import LAST
+from tools.builds.released import V1_0_0
 from tools.machines.control_plane import control_plane, volume_of
 from tools.machines.images import released_image, ticketingd_image
 from tools.machines.kubelets import with_kubelet
@@ -25,7 +25,7 @@ from tools.release.version import current
 @pytest.fixture
 def release(client_host: ClientHost, request: pytest.FixtureRequest) -> Iterator[Release]:
     """The parameter says for how many seconds DNS keeps an address. kubeadm's default is 30."""
-    archives = [ticketingd_image(), released_image(LAST)]
+    archives = [ticketingd_image(), released_image(V1_0_0)]
     states = {name: with_kubelet(client_host, name) for name in ADDRESSES}
     with ExitStack() as stack:
         plane = stack.enter_context(control_plane(client_host))
@@ -96,13 +96,13 @@ def lose_volume(release: Release) -> None:
 
 
 def test_the_last_release_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
-    release.install_last_release()
+    release.install_1_0_0()
     with lock_user(release, "held") as user:
-        upgrade(release, LAST)
+        upgrade(release, V1_0_0)
         user.expect_no_loss("the new chart with the old image")
         change_secrets(release)
         user.expect_no_loss("changed secrets")
-        # The last release's chart has made the secrets, and the old ones must not come back.
+        # The chart of 1.0.0 has made the secrets, and the old ones must not come back.
         upgrade(release, current())
         user.expect_no_loss("the new image")
 

@@ -34,10 +34,10 @@ def change_release(reader: Reader, host: Host, commit: str = "") -> None:
     reader.run(start, host)
 
 
-def test_the_installation_says_what_the_settings_of_the_last_release_lack(site: Site) -> None:
+def test_the_installation_says_what_the_settings_of_1_0_0_lack(site: Site) -> None:
     host = site.add(0)
     assert configure_package(host) == ""
-    shipped = released.export(LAST) / "deploy/package/environment"
+    shipped = released.export(released.V1_0_0) / "deploy/package/environment"
     host.run(f"sed '/^# Cluster/,$d' '{shipped}' > /etc/ticketing/environment")
     host.set(restart_grace="0")
     site.start([host])

@@ -57,6 +57,7 @@ BY_TICKETINGD = (
     "ff24fa34-ticketingd",
     "967af443-ticketingd",
     "3756dbac-ticketingd",
+    "7df7aa2f-ticketingd",
 )
 """The folders that a release's `ticketingd` wrote."""
 WRITERS = (*RECORDED, *BY_TICKETINGD)
