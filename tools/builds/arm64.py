@@ -8,7 +8,7 @@ import shutil
 import subprocess
 
 from tools.builds.environments import ROOT, WORK
-from tools.builds.toolchains import ARM64_TOOLS, RUST_FOR_ARM64, missing
+from tools.builds.toolchains import ARM64, ARM64_TOOLS, RUST_FOR_ARM64, has_arm64_target, missing
 
 FOLDER = WORK / "arm64"
 PACKAGES = FOLDER / "packages"
@@ -28,13 +28,17 @@ def build() -> None:
     if problem := lacks():
         raise SystemExit(problem)
     variables = os.environ | {
-        "PATH": f"{RUST_FOR_ARM64 / 'bin'}{os.pathsep}{os.environ['PATH']}",
-        "TICKETINGD_TARGET": "aarch64-unknown-linux-gnu",
+        "TICKETINGD_TARGET": ARM64,
         "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER": "aarch64-linux-gnu-gcc",
         "CARGO_TARGET_DIR": str(FOLDER / "target"),
     }
+    command = [str(ROOT / "deploy/package/build"), str(PACKAGES)]
+    if not has_arm64_target():
+        # conda-forge's Rust for arm64 is older than the manifests require.
+        variables["PATH"] = f"{RUST_FOR_ARM64 / 'bin'}{os.pathsep}{os.environ['PATH']}"
+        command.append("--ignore-rust-version")
     shutil.rmtree(PACKAGES, ignore_errors=True)
-    subprocess.run([ROOT / "deploy/package/build", PACKAGES], env=variables, check=True)
+    subprocess.run(command, env=variables, check=True)
     (package,) = PACKAGES.glob("*.deb")
     subprocess.run(["dpkg-deb", "--extract", package, FOLDER / "unpacked"], check=True)
     EMULATED.write_text(f'#!/bin/sh\nexec qemu-aarch64-static {shlex.quote(str(PROGRAM))} "$@"\n')
