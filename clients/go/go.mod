@@ -1,3 +1,3 @@
 module github.com/ticketing-project/ticketing/clients/go
 
-go 1.24
+go 1.27

@@ -1,6 +1,6 @@
 module github.com/ticketing-project/ticketing/clients/go/gocronlock
 
-go 1.24
+go 1.27
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2

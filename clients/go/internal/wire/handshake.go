@@ -2,10 +2,11 @@ package wire
 
 import (
 	"bytes"
+	"crypto/fips140"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
+	"errors"
 )
 
 // Greeting is the first message that a server sends.
@@ -48,15 +49,15 @@ func ClientNonce(seed []byte, connection uint64) []byte {
 	return sum[:ClientNonceBytes]
 }
 
-// CheckMacKey returns an error if Go refuses the secret as the key of a MAC, as it refuses short keys
-// under GODEBUG=fips140=only. Go reports that with a panic, and before 1.26 it can't be asked first.
-func CheckMacKey(secret []byte) (err error) {
-	defer func() {
-		if refusal := recover(); refusal != nil {
-			err = fmt.Errorf("%v", refusal)
-		}
-	}()
-	hmac.New(sha256.New, secret)
+// shortestFIPSKeyBytes is 112 bits.
+const shortestFIPSKeyBytes = 14
+
+// CheckMacKey returns an error if Go would panic on the secret as the key of a MAC, as it does on
+// short keys under GODEBUG=fips140=only.
+func CheckMacKey(secret []byte) error {
+	if fips140.Enforced() && len(secret) < shortestFIPSKeyBytes {
+		return errors.New("the key is too short for FIPS 140-only mode")
+	}
 	return nil
 }
 
