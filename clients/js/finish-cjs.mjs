@@ -1,7 +1,7 @@
 /**
  * Marks `build/cjs` as CommonJS, and gives it an entry for `import`.
  *
- * A program must get one copy of each class, or `instanceof` fails. Bundlers and any Node that can
+ * A program must get one copy of each class, or `instanceof` fails. Bundlers and loaders that can
  * `require` an ES module therefore always get `build/src`, and all others always get `build/cjs`.
  * For the same reason, the package has only one set of type declarations.
  */

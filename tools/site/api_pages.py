@@ -43,7 +43,8 @@ REFERENCES = {
         "clients/js",
         "npm",
         "test -d node_modules || npm install --silent\n"
-        'npx --yes --package typedoc@0.28 --package typescript@5.9 typedoc --out "$OUT"'
+        # TypeDoc 0.28 doesn't support TypeScript 7.
+        'npx --yes --package typedoc@0.28 --package typescript@6.0 typedoc --out "$OUT"'
         " --readme none --disableSources --logLevel Error src/index.ts",
     ),
     "go": Reference(

@@ -46,7 +46,7 @@ const SOCKET_PATH_BYTES = process.platform === "linux" ? 107 : 103;
 export function describeSocketError(error: Error, host: string): string {
   const { code, address = "" } = error as NodeJS.ErrnoException & { address?: string };
   const pathBytes = Buffer.byteLength(address);
-  // Depending on its version, Node.js cuts a long path short or refuses it.
+  // For a path that is too long, Node and Deno report EINVAL, and Bun reports ENOENT.
   if ((code === "ENOENT" || code === "EINVAL") && pathBytes > SOCKET_PATH_BYTES) {
     return `the path of a Unix socket can have at most ${SOCKET_PATH_BYTES} bytes (got ${pathBytes})`;
   }

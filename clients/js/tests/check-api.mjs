@@ -2,24 +2,24 @@
 
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import ts from "typescript";
+import { getCombinedModifierFlags } from "typescript/ast/utils";
+import { API, ModifierFlags, SymbolFlags, TypeFormatFlags } from "typescript/sync";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const { SymbolFlags, ModifierFlags, TypeFormatFlags } = ts;
 
 /** Returns what the package offers, and what it demands of callers and implementers. */
 function describe(folder) {
   const index = join(folder, "src/index.ts");
-  const { config } = ts.readConfigFile(join(root, "tsconfig.json"), ts.sys.readFile);
-  const { options } = ts.convertCompilerOptionsFromJson(config.compilerOptions, folder);
+  using api = new API();
+  const { options } = api.parseConfigFile(join(root, "tsconfig.json"));
   const typeRoots = [join(root, "node_modules/@types")];
-  const program = ts.createProgram([index], { ...options, typeRoots });
-  const checker = program.getTypeChecker();
+  const program = api.createProgram([index], { ...options, rootDir: folder, typeRoots });
+  const { checker } = program.getProject();
   const offers = new Set();
   const demands = new Map();
 
   function addType(path, type) {
-    for (const one of type.isUnion() ? type.types : [type]) {
+    for (const one of type.isUnionType() ? type.getTypes() : [type]) {
       offers.add(`${path}: ${checker.typeToString(one, undefined, TypeFormatFlags.NoTruncation)}`);
     }
   }
@@ -31,8 +31,8 @@ function describe(folder) {
       const call = `${path}(${overload})`;
       offers.add(call);
       offers.add(`${call} returns ${checker.typeToString(signature.getReturnType())}`);
-      for (const [at, parameter] of signature.parameters.entries()) {
-        const isOptional = checker.isOptionalParameter(parameter.valueDeclaration);
+      for (const [at, parameter] of signature.getParameters().entries()) {
+        const isOptional = checker.isOptionalParameter(parameter.valueDeclaration.resolve());
         addType(
           `${call} argument ${at}`,
           checker.getNonNullableType(checker.getTypeOfSymbol(parameter)),
@@ -45,7 +45,7 @@ function describe(folder) {
   function addMembers(name, type, isInterface) {
     for (const member of type.getProperties()) {
       const flags = member.valueDeclaration
-        ? ts.getCombinedModifierFlags(member.valueDeclaration)
+        ? getCombinedModifierFlags(member.valueDeclaration.resolve())
         : 0;
       if (member.name.startsWith("#") || flags & ModifierFlags.NonPublicAccessibilityModifier)
         continue;
@@ -63,7 +63,7 @@ function describe(folder) {
     offers.add(name);
     if (symbol.flags & SymbolFlags.Value && name !== "VERSION")
       addValue(name, checker.getTypeOfSymbol(symbol));
-    if (symbol.flags & SymbolFlags.TypeAlias && declared.isUnion()) addType(name, declared);
+    if (symbol.flags & SymbolFlags.TypeAlias && declared.isUnionType()) addType(name, declared);
     else if (symbol.flags & SymbolFlags.Type)
       addMembers(name, declared, !(symbol.flags & SymbolFlags.Class));
   }

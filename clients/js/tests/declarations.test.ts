@@ -11,9 +11,10 @@ const COMPILE_MS = 4 * LONG_MS;
 
 test("the declarations compile for a target before ES2022, without skipLibCheck", () => {
   const options = ["--noEmit", "--strict", "--module", "node16", "--target", "es2015"];
+  const input = ["--ignoreConfig", "--types", "node", "build/src/index.d.ts"];
   const { status, stdout, stderr } = spawnSync(
     process.execPath,
-    ["node_modules/typescript/bin/tsc", ...options, "--types", "node", "build/src/index.d.ts"],
+    ["node_modules/typescript/bin/tsc", ...options, ...input],
     {
       cwd: fileURLToPath(new URL("../..", import.meta.url)),
       encoding: "utf8",

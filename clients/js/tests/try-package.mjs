@@ -55,12 +55,10 @@ try {
     for (const name of Object.keys(required)) assert.equal(imported[name], required[name], name);`;
   writeFileSync(join(project, "both.mjs"), both);
   run(project, process.execPath, "both.mjs");
-  // This flag makes Node choose the CommonJS build, as its older versions do.
-  if (process.features.require_module) {
-    const old = [process.execPath, "--no-experimental-require-module"];
-    run(project, ...old, "both.mjs");
-    assert.equal(run(project, ...old, "use.mjs"), printed);
-  }
+  // This flag makes Node choose the CommonJS build, as Jest does.
+  const withCommonJs = [process.execPath, "--no-require-module"];
+  run(project, ...withCommonJs, "both.mjs");
+  assert.equal(run(project, ...withCommonJs, "use.mjs"), printed);
 
   const required = `
     import type { Client } from "ticketing-client";

@@ -1,6 +1,6 @@
 /**
  * Ends a test file that hangs, and names the test. `npm test` loads it into each file's process.
- * Node 20's own `--test-timeout` names only the file, and leaves its servers running.
+ * Node's own `--test-timeout` fails the test, but its file keeps running while a server is open.
  */
 
 import { beforeEach } from "node:test";

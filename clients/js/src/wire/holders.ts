@@ -28,7 +28,7 @@ export function holderOf(token: bigint, limit: number, remainingMs: number, labe
 /** Parses the tail of a holders frame. Throws Malformed if it is invalid. */
 export function parseHolders(tail: Buffer): Holder[] {
   const holders: Holder[] = [];
-  for (let at = 0; at < tail.length; ) {
+  for (let at = 0; at < tail.length;) {
     const labelAt = at + FIXED_BYTES;
     const end = labelAt + (tail[labelAt - 1] ?? 0);
     if (end > tail.length) throw new Malformed("body", "a holder is cut off");

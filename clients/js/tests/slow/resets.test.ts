@@ -22,7 +22,7 @@ class ResettingProxy {
     near.on("close", () => far.end());
     far.pipe(near);
     let rest = Buffer.alloc(0);
-    near.on("data", (data) => {
+    near.on("data", (data: Buffer) => {
       far.write(data);
       rest = Buffer.concat([rest, data]);
       while (rest.length >= HEADER_BYTES && rest.length >= HEADER_BYTES + rest.readUInt16BE(1)) {
