@@ -1,7 +1,7 @@
-# Builds the load generator with nothing but a C compiler and the C library.
+# Builds the load generator with nothing but a compiler for C23 and the C library.
 CC = gcc
 CFLAGS = -O2 -g
-WARNINGS = -std=c11 -D_DEFAULT_SOURCE -Wall -Wextra -Werror
+WARNINGS = -std=c23 -D_DEFAULT_SOURCE -Wall -Wextra -Werror
 HEADERS = $(wildcard *.h)
 SOURCES = $(filter-out digest.c mirror.c slowsync.c, $(wildcard *.c))
 OBJECTS = $(SOURCES:.c=.o)

@@ -41,9 +41,7 @@ def build() -> None:
             ["make", "--silent", "-C", str(FOLDER)], capture_output=True, text=True, check=False
         )
     except FileNotFoundError as error:
-        raise BenchError(
-            "the load generator needs make to be built: apt-get install gcc make"
-        ) from error
+        raise BenchError("building the load generator needs make and GCC 16") from error
     if done.returncode != 0:
         raise BenchError(f"the load generator does not compile:\n{done.stdout}{done.stderr}")
 

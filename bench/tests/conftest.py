@@ -17,7 +17,7 @@ sys.path.insert(0, str(BENCH))
 def built() -> Path:
     """Build the load generator where the benchmarks look for it, and return that folder."""
     if shutil.which("gcc") is None or shutil.which("make") is None:
-        pytest.skip("no gcc or no make: the load generator is in C; apt install gcc make")
+        pytest.skip("no gcc or no make: the load generator needs GCC 16 and make")
     folder = BENCH / "loadgen"
     done = subprocess.run(
         ["make", "-C", folder], capture_output=True, text=True, timeout=300, check=False

@@ -68,7 +68,7 @@ def test_python_has_every_value() -> None:
 def test_go(tmp_path: Path) -> None:
     go = tool("go")
     shutil.copy(PATHS["go"], tmp_path)
-    (tmp_path / "go.mod").write_text("module example.com/ticketing\n\ngo 1.21\n")
+    (tmp_path / "go.mod").write_text("module example.com/ticketing\n\ngo 1.27\n")
     (tmp_path / "values_test.go").write_text(
         'package wire\n\nimport "testing"\n\nfunc TestValues(t *testing.T) {\n'
         "\tif WaitMsForever != 4294967295 || OpAcquire != 'A' || GreetingMagic != \"TICKET\" ||\n"
@@ -177,7 +177,7 @@ def test_ruby(tmp_path: Path) -> None:
     run([ruby, "-w", "-r", str(PATHS["ruby"]), "-e", program], tmp_path)
 
 
-@pytest.mark.parametrize("compiler", ["gcc", "clang"])
+@pytest.mark.parametrize("compiler", ["gcc", "clang-22"])
 @pytest.mark.slow
 def test_c(tmp_path: Path, compiler: str) -> None:
     found = tool(compiler)
@@ -192,6 +192,6 @@ def test_c(tmp_path: Path, compiler: str) -> None:
         "        return 4;\n"
         "    TICKETING_CLIENT_BODY_BYTES(LOW)\n    TICKETING_WIRE_ERRORS(NAME)\n    return 0;\n}\n"
     )
-    flags = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-pedantic"]
+    flags = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-pedantic"]
     run([found, *flags, "-o", "program", "main.c"], tmp_path)
     run([str(tmp_path / "program")], tmp_path)

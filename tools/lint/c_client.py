@@ -10,8 +10,7 @@ from pathlib import Path
 from tools.builds.environments import ROOT, Environment, digest
 from tools.checks.runner import SKIPPED_EXIT
 
-PINS = ("clang-format==14.0.6", "clang-tidy==15.0.2.1")
-"""The wheel of clang-tidy 14 lacks the compiler's own headers."""
+PINS = ("clang-format==23.1.8", "clang-tidy==23.1.8")
 CLANG = Environment("clang")
 CLIENT = ROOT / "clients" / "c"
 

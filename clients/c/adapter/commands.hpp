@@ -6,8 +6,7 @@
 
 #include <stdexcept>
 
-struct BodyFailed : std::exception {
-};
+struct BodyFailed : std::exception {};
 
 class Adapter
 {

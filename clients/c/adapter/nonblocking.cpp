@@ -49,7 +49,7 @@ void Adapter::start_async(const std::string &verb, const Fields &fields, const C
     if (verb == "open") {
         auto made = std::make_shared<Client>(true);
         std::weak_ptr<Client> opened = made; // An event loop must not hold the last reference to its client.
-        call->finish = [=](ticketing_status status, ticketing_ticket *, const ticketing_error &error) {
+        call->finish = [=, this](ticketing_status status, ticketing_ticket *, const ticketing_error &error) {
             std::lock_guard<std::mutex> guard(lock_);
             if (status == TICKETING_OK)
                 clients_[fields.text("as", "c")] = opened.lock();
@@ -66,7 +66,7 @@ void Adapter::start_async(const std::string &verb, const Fields &fields, const C
     }
     bool has_ticket = verb == "release" || verb == "extend" || verb == "wait_lost";
     Client *client = (has_ticket ? find(owners_, fields.text("ticket", "t")) : this->client(fields)).get();
-    call->finish = [=](ticketing_status status, ticketing_ticket *native, const ticketing_error &error) {
+    call->finish = [=, this](ticketing_status status, ticketing_ticket *native, const ticketing_error &error) {
         if (native)
             return keep(fields, std::make_shared<ticketing::Ticket>(native));
         if (verb == "close")

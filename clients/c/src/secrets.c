@@ -114,6 +114,7 @@ static const char *parse_entry(struct entry *entry, bool is_alone)
     return NULL;
 }
 
+// NOLINTBEGIN(clang-analyzer-security.ArrayBound): the analyser doesn't know that strspn() and strcspn() stop at NUL.
 static bool is_skipped(const char *line)
 {
     line += strspn(line, " \t");
@@ -144,6 +145,7 @@ static size_t find_entries(char *text, const char *end, struct entry **entries, 
     *refusal = (struct tk_refusal){0, "empty: it contains no secret"};
     return count;
 }
+// NOLINTEND(clang-analyzer-security.ArrayBound)
 
 static int by_name_and_line(const void *first, const void *second)
 {

@@ -16,7 +16,7 @@ target_compile_options(replayer PRIVATE -Wall -Wextra)
 target_compile_definitions(replayer PRIVATE _GNU_SOURCE)
 
 add_test(NAME discarded_tickets
-         COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 5" sh ${CMAKE_CXX_COMPILER} -std=c++17
+         COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 5" sh ${CMAKE_CXX_COMPILER} -std=c++23
                  -fsyntax-only -I${PROJECT_SOURCE_DIR}/include ${CMAKE_CURRENT_SOURCE_DIR}/discarded_tickets.cpp)
 
 # libFuzzer requires clang.

@@ -8,6 +8,6 @@ if ! "$1" -m ziglang version; then
 fi
 mkdir -p build
 for system in aarch64-macos x86_64-freebsd; do
-    "$1" -m ziglang cc -target $system -std=gnu11 -Wall -Wextra -Werror -fexceptions -D_GNU_SOURCE -Iinclude \
+    "$1" -m ziglang cc -target $system -std=gnu23 -Wall -Wextra -Werror -fexceptions -D_GNU_SOURCE -Iinclude \
         src/*.c src/*/*.c examples/quickstart.c -pthread -o build/quickstart-$system
 done

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 #define TK_NEVER INT64_MAX
-#define TK_CONTAINER(pointer, type, member) ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
+#define TK_CONTAINER(pointer, type, member) ((type *)(void *)((char *)(pointer) - offsetof(type, member)))
 
 /*
  * These functions allocate memory for the client's bookkeeping. They abort the process if memory

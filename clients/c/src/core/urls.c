@@ -131,6 +131,7 @@ static ticketing_status parse_unix_path(const char *rest, struct tk_target *targ
         unsigned byte = (unsigned char)*rest;
         if (*rest == '%') {
             is_right = isxdigit((unsigned char)rest[1]) && isxdigit((unsigned char)rest[2]) &&
+                       // NOLINTNEXTLINE(bugprone-unchecked-string-to-number-conversion): two digits can't overflow.
                        sscanf(rest + 1, "%2x", &byte) == 1 && byte != 0;
             rest += is_right ? 2 : 0;
         }

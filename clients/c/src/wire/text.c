@@ -3,7 +3,7 @@
 
 uint32_t tk_next_character(const char **text, size_t size)
 {
-    const uint8_t first = (uint8_t) * (*text)++;
+    const uint8_t first = (uint8_t)*(*text)++;
     if (first < 0x80)
         return first;
     if (first < 0xC2 || first > 0xF4)

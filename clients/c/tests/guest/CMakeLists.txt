@@ -1,5 +1,5 @@
 # Builds and installs the library as other people do. check.sh has the cases.
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(guest LANGUAGES NONE)
 
 enable_testing()

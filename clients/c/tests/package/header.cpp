@@ -1,5 +1,7 @@
 #include <ticketing.hpp>
 
+static_assert(__cplusplus >= 202302L, "the package must raise the standard to C++23");
+
 int main()
 {
     try {

@@ -1,5 +1,5 @@
 # An application that uses an installed library, and has no C++.
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(application LANGUAGES C)
 
 find_package(ticketing REQUIRED)

@@ -1,5 +1,5 @@
 # An application that builds the library itself, and installs documents of its own.
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(application LANGUAGES C)
 include(GNUInstallDirs)
 
