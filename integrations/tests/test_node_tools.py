@@ -65,7 +65,7 @@ connect().then(async (client) => {
 @pytest.fixture(scope="module")
 def project(builds: Builds, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = install_client(builds, tmp_path_factory.mktemp("tools"))
-    shell("javascript", "npm install --no-audit --no-fund jest@30 vitest@3 esbuild@0.28", folder)
+    shell("javascript", "npm install --no-audit --no-fund jest@30 vitest@5 esbuild@0.28", folder)
     return folder
 
 

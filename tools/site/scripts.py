@@ -10,7 +10,7 @@ from tools.builds.environments import WORK
 
 PACKAGES = {
     "iframe-worker": ("1.0.4", "shim/index.js"),
-    "mermaid": ("11.17.2", "dist/mermaid.min.js"),
+    "mermaid": ("13.0.0", "dist/mermaid.min.js"),
 }
 """Maps each npm package to its version and the file that the site needs."""
 
