@@ -55,7 +55,7 @@ try {
     for (const name of Object.keys(required)) assert.equal(imported[name], required[name], name);`;
   writeFileSync(join(project, "both.mjs"), both);
   run(project, process.execPath, "both.mjs");
-  // This flag makes Node choose the CommonJS build, as Jest does.
+  // This flag makes Node choose the CommonJS build.
   const withCommonJs = [process.execPath, "--no-require-module"];
   run(project, ...withCommonJs, "both.mjs");
   assert.equal(run(project, ...withCommonJs, "use.mjs"), printed);
