@@ -9,7 +9,6 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
-from pathlib import Path
 
 import pytest
 import ticketing.sync
@@ -40,7 +39,7 @@ DEPENDENCIES = """<artifactId>spring-boot-starter-webmvc</artifactId></dependenc
 <artifactId>jcache</artifactId></dependency>
 <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId></dependency>
 <dependency><groupId>com.kohlschutter.junixsocket</groupId>
-<artifactId>junixsocket-core</artifactId><version>2.10.1</version><type>pom</type>"""
+<artifactId>junixsocket-core</artifactId><version>2.11.1</version><type>pom</type>"""
 PREFIX = "ticketing.key-prefix=billing/"
 (SETTING,) = re.findall(r"`(spring\.jpa\..*?)`", section_of("spring-boot", "Lock one entity"))
 PROPERTIES = f"""
@@ -295,18 +294,10 @@ def test_a_jobs_mono_runs_after_the_release(application):
     assert application.post("/mono") == "0"
 
 
-def java_with_virtual_threads():
-    for release in sorted(Path("/usr/lib/jvm").glob("*/release")):
-        if int(re.search(r'JAVA_VERSION="(\d+)', release.read_text())[1]) >= 21:
-            return str(release.with_name("bin") / "java")
-    pytest.skip("virtual threads need a JDK 21 or newer in /usr/lib/jvm")
-
-
 @contextmanager
 def stopped_during_a_job(built, tmp_path, properties):
-    (java, *arguments), folder = built
-    command = [java_with_virtual_threads() if properties else java, *arguments]
-    command += [f"--{line}" for line in [*properties, "slow-job.cron=* * * * * *"]]
+    start, folder = built
+    command = [*start, *(f"--{line}" for line in [*properties, "slow-job.cron=* * * * * *"])]
     may_end = str(tmp_path / "may-end")
     with started(command, folder, tmp_path / "output", JOB_MAY_END=may_end) as application:
         application.instance.wait_for("the slow job has begun")

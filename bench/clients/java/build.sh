@@ -5,4 +5,4 @@ cd "$(dirname "$0")"
 mvn -B -q -ntp dependency:copy-dependencies
 rm -rf target/classes
 find ../../../clients/java/src/main/java -name '*.java' ! -name module-info.java >target/sources
-javac --release 17 -d target/classes -cp 'target/dependency/*' Bench.java @target/sources
+javac --release 25 -d target/classes -cp 'target/dependency/*' Bench.java @target/sources

@@ -13,7 +13,7 @@ fi
 rm -rf "$out"
 mkdir -p "$out/classes"
 find clients/java/src/main/java clients/java/adapter/src -name '*.java' ! -name module-info.java >"$out/sources"
-javac -encoding UTF-8 --release 17 -Xlint:all -Werror -d "$out/classes" @"$out/sources"
+javac -encoding UTF-8 --release 25 -Xlint:all -Werror -d "$out/classes" @"$out/sources"
 if [ "${1:-}" != --without-kotlin ]; then
     # The optimizing JIT compiler doesn't pay off in such a short run.
     MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}" \

@@ -11,11 +11,11 @@
   <version>1.1.0</version>
 
   <properties>
-    <kotlin.version>2.4.21</kotlin.version>
-    <!-- Programs in Kotlin 2.0 must be able to read the artifact and its dependencies. -->
-    <kotlin.compiler.languageVersion>2.0</kotlin.compiler.languageVersion>
-    <kotlin.compiler.apiVersion>2.0</kotlin.compiler.apiVersion>
-    <kotlin.compiler.jvmTarget>17</kotlin.compiler.jvmTarget>
+    <kotlin.version>2.5.0</kotlin.version>
+    <!-- Programs in Kotlin 2.3 must be able to read the artifact and its dependencies. -->
+    <kotlin.compiler.languageVersion>2.3</kotlin.compiler.languageVersion>
+    <kotlin.compiler.apiVersion>2.3</kotlin.compiler.apiVersion>
+    <kotlin.compiler.jvmTarget>25</kotlin.compiler.jvmTarget>
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
   </properties>
 
@@ -23,12 +23,13 @@
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
-      <version>2.0.0</version>
+      <!-- The oldest supported Kotlin can't read the latest library. -->
+      <version>2.3.0</version>
     </dependency>
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
       <artifactId>kotlinx-coroutines-core-jvm</artifactId>
-      <version>1.9.0</version>
+      <version>1.11.0</version>
     </dependency>
   </dependencies>
 
@@ -49,7 +50,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <configuration>
           <outputDirectory>${project.build.outputDirectory}</outputDirectory>
           <excludes>META-INF/**</excludes>

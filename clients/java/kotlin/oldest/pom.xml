@@ -25,9 +25,10 @@
       <plugin>
         <groupId>org.jetbrains.kotlin</groupId>
         <artifactId>kotlin-maven-plugin</artifactId>
-        <version>2.0.0</version>
+        <!-- The first Kotlin that can target Java 25. -->
+        <version>2.3.0</version>
         <configuration>
-          <jvmTarget>17</jvmTarget>
+          <jvmTarget>25</jvmTarget>
           <sourceDirs>
             <sourceDir>${project.basedir}/../src/test/kotlin/Quickstart.kt</sourceDir>
           </sourceDirs>

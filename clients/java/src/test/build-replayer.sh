@@ -12,6 +12,6 @@ if [ -e $out/built ] && [ "$(cat $out/built)" = "$sum" ]; then
 fi
 rm -rf $out
 # On the class path, unlike the source path, javac finds the sources but ignores module-info.java.
-javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -encoding UTF-8 --release 17 -Xlint:all -Werror \
+javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -encoding UTF-8 --release 25 -Xlint:all -Werror \
     -cp src/main/java -d $out src/test/java/$package/core/Replay*.java
 echo "$sum" >$out/built

@@ -41,9 +41,8 @@ public record Answer(String status, Map<String, Object> fields) {
 
     String line(String number) {
         StringBuilder line = new StringBuilder(number).append(' ').append(status);
-        fields.forEach(
-                (name, value) ->
-                        line.append(' ').append(name).append('=').append(Fields.show(value)));
+        fields.forEach((name, value) ->
+                line.append(' ').append(name).append('=').append(Fields.show(value)));
         return line.append('\n').toString();
     }
 }

@@ -41,12 +41,11 @@ final class AsyncCall<T> implements Call {
             future.completeExceptionally(e);
             return future;
         }
-        future.whenComplete(
-                (value, error) -> {
-                    if (!isSettled) {
-                        driver.abandon(this, request);
-                    }
-                });
+        future.whenComplete((value, error) -> {
+            if (!isSettled) {
+                driver.abandon(this, request);
+            }
+        });
         return future;
     }
 

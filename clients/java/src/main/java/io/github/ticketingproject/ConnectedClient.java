@@ -51,14 +51,13 @@ final class ConnectedClient implements TicketingClient {
     private static void submit(Runnable task, Executor executor, Executor fallback) {
         Thread courier = Thread.currentThread();
         try {
-            executor.execute(
-                    () -> {
-                        if (Thread.currentThread() == courier) {
-                            fallback.execute(task);
-                        } else {
-                            task.run();
-                        }
-                    });
+            executor.execute(() -> {
+                if (Thread.currentThread() == courier) {
+                    fallback.execute(task);
+                } else {
+                    task.run();
+                }
+            });
         } catch (Throwable e) {
             fallback.execute(task);
         }
@@ -82,12 +81,11 @@ final class ConnectedClient implements TicketingClient {
 
     CompletableFuture<TicketingClient> openAsync() {
         CompletableFuture<TicketingClient> opened = async(this::opened, ConnectedClient::open);
-        opened.whenComplete(
-                (client, error) -> {
-                    if (client != this) {
-                        closeAsync();
-                    }
-                });
+        opened.whenComplete((client, error) -> {
+            if (client != this) {
+                closeAsync();
+            }
+        });
         return opened;
     }
 

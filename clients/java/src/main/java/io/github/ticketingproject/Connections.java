@@ -106,13 +106,11 @@ final class Connections {
     private void runPrimary(Attempt attempt, Endpoint endpoint, String address) throws IOException {
         byte[] secret = transport.secret();
         Stream stream = transport.open(endpoint, address, attempt);
-        driver.enter(
-                (core, nowNs) -> {
-                    core.connected(attempt.serial(), secret);
-                    threads.add(
-                            driver.startWorker("ticketing-write", () -> write(attempt, stream)));
-                    return null;
-                });
+        driver.enter((core, nowNs) -> {
+            core.connected(attempt.serial(), secret);
+            threads.add(driver.startWorker("ticketing-write", () -> write(attempt, stream)));
+            return null;
+        });
         read(attempt, stream);
     }
 
@@ -120,11 +118,10 @@ final class Connections {
         byte[] buffer = new byte[READ_BYTES];
         for (int count = stream.read(buffer); count >= 0; count = stream.read(buffer)) {
             int length = count;
-            driver.enter(
-                    (core, nowNs) -> {
-                        core.receive(attempt.serial(), buffer, length, nowNs);
-                        return null;
-                    });
+            driver.enter((core, nowNs) -> {
+                core.receive(attempt.serial(), buffer, length, nowNs);
+                return null;
+            });
             if (attempt.answer != null) {
                 stream.write(attempt.answer);
                 attempt.answer = null;
@@ -135,12 +132,11 @@ final class Connections {
 
     /** Notifies the core that a connection or connection attempt has ended. */
     private void onDisconnected(Attempt attempt, Failure failure) {
-        driver.enter(
-                (core, nowNs) -> {
-                    close(attempt);
-                    core.disconnected(attempt.serial(), failure, nowNs);
-                    return null;
-                });
+        driver.enter((core, nowNs) -> {
+            close(attempt);
+            core.disconnected(attempt.serial(), failure, nowNs);
+            return null;
+        });
     }
 
     /**

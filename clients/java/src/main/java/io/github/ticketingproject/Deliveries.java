@@ -39,11 +39,10 @@ final class Deliveries {
     }
 
     void add(Call call, HeldTicket ticket, Failure failure) {
-        add(
-                () -> {
-                    call.settled(ticket, failure);
-                    forget(call);
-                });
+        add(() -> {
+            call.settled(ticket, failure);
+            forget(call);
+        });
     }
 
     /** Runs the queued tasks, unless another thread is doing so. A task that fails stays queued. */

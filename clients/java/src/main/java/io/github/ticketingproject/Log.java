@@ -25,17 +25,16 @@ final class Log {
             return;
         }
         try {
-            courier.execute(
-                    () -> {
-                        writeToLogger(level, text, cause);
-                        int missed = dropped.getAndSet(0);
-                        if (missed > 0) {
-                            writeToLogger(
-                                    Level.WARNING,
-                                    "the logger is too slow: " + missed + " lines were dropped",
-                                    null);
-                        }
-                    });
+            courier.execute(() -> {
+                writeToLogger(level, text, cause);
+                int missed = dropped.getAndSet(0);
+                if (missed > 0) {
+                    writeToLogger(
+                            Level.WARNING,
+                            "the logger is too slow: " + missed + " lines were dropped",
+                            null);
+                }
+            });
         } catch (OutOfMemoryError e) {
             // A log line is no reason to stop the client.
         }

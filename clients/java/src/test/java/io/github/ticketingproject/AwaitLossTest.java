@@ -216,11 +216,10 @@ class AwaitLossTest {
             // The key is held, so the callback is attached before the grant.
             Ticket first = client.acquire(key);
             hooked.acquireAsync(key)
-                    .thenAccept(
-                            ticket -> {
-                                acquired.complete(ticket);
-                                inCallback.run();
-                            });
+                    .thenAccept(ticket -> {
+                        acquired.complete(ticket);
+                        inCallback.run();
+                    });
             first.release();
             await(acquired);
             hooked.ping();
@@ -233,12 +232,11 @@ class AwaitLossTest {
     void aWaitKeepsItsTicketAliveOnlyWhileItLasts() throws Exception {
         CompletableFuture<WeakReference<Ticket>> seen = new CompletableFuture<>();
         Waiter waiter =
-                new Waiter(
-                        () -> {
-                            Ticket ticket = client.acquire(key);
-                            seen.complete(new WeakReference<>(ticket));
-                            return ticket.awaitLoss(FOREVER);
-                        });
+                new Waiter(() -> {
+                    Ticket ticket = client.acquire(key);
+                    seen.complete(new WeakReference<>(ticket));
+                    return ticket.awaitLoss(FOREVER);
+                });
         WeakReference<Ticket> ticket = await(seen);
         System.gc();
         assertFalse(ticket.refersTo(null));

@@ -221,16 +221,15 @@ class ClientTest {
         Queue<String> seen = new ConcurrentLinkedQueue<>();
         CountDownLatch mayGoOn = new CountDownLatch(1);
         ClientBuilder builder = TestServer.shared().client();
-        builder.onEvent(
-                event -> {
-                    try {
-                        mayGoOn.await();
-                    } catch (InterruptedException e) {
-                        seen.add("interrupted");
-                    }
-                    seen.add(event.getClass().getSimpleName());
-                    throw new IllegalStateException("the hook fails");
-                });
+        builder.onEvent(event -> {
+            try {
+                mayGoOn.await();
+            } catch (InterruptedException e) {
+                seen.add("interrupted");
+            }
+            seen.add(event.getClass().getSimpleName());
+            throw new IllegalStateException("the hook fails");
+        });
         try (TicketingClient client = builder.build()) {
             client.acquire("hook").release();
             mayGoOn.countDown();

@@ -21,11 +21,10 @@ class ExecutorTest {
         Phaser allStarted = new Phaser(tasks);
         CountDownLatch ended = new CountDownLatch(tasks);
         for (int i = 0; i < tasks; i++) {
-            executor.execute(
-                    () -> {
-                        allStarted.arriveAndAwaitAdvance();
-                        ended.countDown();
-                    });
+            executor.execute(() -> {
+                allStarted.arriveAndAwaitAdvance();
+                ended.countDown();
+            });
         }
         assertTrue(ended.await(TestServer.PATIENCE_S, TimeUnit.SECONDS));
     }
@@ -37,10 +36,9 @@ class ExecutorTest {
     @Test
     void rejectedTasksRunOnOtherThreads() throws Exception {
         ClientBuilder builder = TestServer.shared().client();
-        builder.executor(
-                task -> {
-                    throw new RejectedExecutionException();
-                });
+        builder.executor(task -> {
+            throw new RejectedExecutionException();
+        });
         try (TicketingClient client = builder.build()) {
             client.acquireAsync("rejected")
                     .thenAccept(Ticket::release)
@@ -67,10 +65,9 @@ class ExecutorTest {
     @Test
     void tasksOfAFailingExecutorRunOnOtherThreads() throws Exception {
         ClientBuilder builder = TestServer.shared().client();
-        builder.executor(
-                task -> {
-                    throw new AssertionError("the executor fails");
-                });
+        builder.executor(task -> {
+            throw new AssertionError("the executor fails");
+        });
         try (TicketingClient client = builder.build()) {
             client.pingAsync().get(TestServer.PATIENCE_S, TimeUnit.SECONDS);
             client.pingAsync().get(TestServer.PATIENCE_S, TimeUnit.SECONDS);

@@ -99,14 +99,13 @@ class RecoveryTest {
             BlockingCall call = new BlockingCall();
             ((ConnectedClient) client)
                     .driver()
-                    .enter(
-                            (core, nowNs) -> {
-                                core.ping(call, nowNs);
-                                return new CompletableFuture<>()
-                                        .completeOnTimeout(
-                                                null, 2 * timeout.toMillis(), TimeUnit.MILLISECONDS)
-                                        .join();
-                            });
+                    .enter((core, nowNs) -> {
+                        core.ping(call, nowNs);
+                        return new CompletableFuture<>()
+                                .completeOnTimeout(
+                                        null, 2 * timeout.toMillis(), TimeUnit.MILLISECONDS)
+                                .join();
+                    });
             call.outcome();
         }
     }

@@ -6,18 +6,15 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.io.File;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Optional;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 
@@ -41,11 +38,10 @@ class StressTest {
             for (int at = 0; at < count; at++) {
                 int number = at;
                 running.add(
-                        executor.submit(
-                                () -> {
-                                    body.run(number);
-                                    return null;
-                                }));
+                        executor.submit(() -> {
+                            body.run(number);
+                            return null;
+                        }));
             }
             for (Future<?> one : running) {
                 one.get(TestServer.PATIENCE_S, TimeUnit.SECONDS);
@@ -135,16 +131,15 @@ class StressTest {
             Ticket first = holder.acquire("queue", options);
             AtomicInteger settled = new AtomicInteger();
             Thread killer =
-                    new Thread(
-                            () -> {
-                                try {
-                                    server.expectWaiters(100);
-                                    server.kill();
-                                    server.restart();
-                                } catch (Exception e) {
-                                    throw new AssertionError(e);
-                                }
-                            });
+                    new Thread(() -> {
+                        try {
+                            server.expectWaiters(100);
+                            server.kill();
+                            server.restart();
+                        } catch (Exception e) {
+                            throw new AssertionError(e);
+                        }
+                    });
             killer.start();
             each(
                     100,
@@ -196,16 +191,14 @@ class StressTest {
 
     /**
      * Tests that a waiting call does not pin its carrier thread. Ten thousand virtual threads share
-     * one carrier, so pinning it would stall them all. If the current JDK does not support virtual
-     * threads, the test uses a newer JDK on the same machine.
+     * one carrier, so pinning it would stall them all.
      */
     @Test
     void tenThousandVirtualThreadsDoNotPinTheirCarrier() throws Exception {
-        Optional<Path> java = javaWithVirtualThreads();
-        assumeTrue(java.isPresent(), "no Java 21 or newer is installed beside this one");
+        Path java = Path.of(System.getProperty("java.home"), "bin", "java");
         Process process =
                 new ProcessBuilder(
-                                java.get().toString(),
+                                java.toString(),
                                 "-Djdk.virtualThreadScheduler.parallelism=1",
                                 "-Djdk.virtualThreadScheduler.maxPoolSize=1",
                                 "-cp",
@@ -224,27 +217,5 @@ class StressTest {
             process.destroyForcibly();
         }
         assertEquals("10000", printed.strip());
-    }
-
-    private static Optional<Path> javaWithVirtualThreads() throws Exception {
-        Path home = Path.of(System.getProperty("java.home"));
-        if (Runtime.version().feature() >= 21) {
-            return Optional.of(home.resolve("bin/java"));
-        }
-        try (Stream<Path> others = Files.list(home.getParent())) {
-            return others.filter(StressTest::isNewer)
-                    .map(other -> other.resolve("bin/java"))
-                    .findFirst();
-        }
-    }
-
-    private static boolean isNewer(Path home) {
-        try {
-            String release = Files.readString(home.resolve("release"));
-            String version = release.split("JAVA_VERSION=\"")[1].split("[^0-9]")[0];
-            return Integer.parseInt(version) >= 21;
-        } catch (Exception e) {
-            return false; // Not Java, or its version is unknown.
-        }
     }
 }

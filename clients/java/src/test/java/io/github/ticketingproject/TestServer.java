@@ -136,10 +136,8 @@ final class TestServer implements AutoCloseable {
     long leasesRunOut() throws IOException {
         return page("/metrics")
                 .lines()
-                .filter(
-                        line ->
-                                line.startsWith(
-                                        "ticketing_tickets_ended_total{reason=\"lease_over\""))
+                .filter(line ->
+                        line.startsWith("ticketing_tickets_ended_total{reason=\"lease_over\""))
                 .map(line -> (long) Double.parseDouble(line.split(" ")[1]))
                 .findAny()
                 .orElseThrow();

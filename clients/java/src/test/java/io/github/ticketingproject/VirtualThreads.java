@@ -8,17 +8,15 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
 /**
- * A test program that starts 10,000 virtual threads. {@link StressTest} runs it on a JDK with
- * virtual thread support.
+ * A test program that starts 10,000 virtual threads. {@link StressTest} runs it in a JVM with one
+ * carrier thread.
  */
 final class VirtualThreads {
     private VirtualThreads() {}
 
     public static void main(String[] arguments) throws Exception {
         int[] counts = new int[100];
-        ExecutorService executor =
-                (ExecutorService)
-                        Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+        ExecutorService executor = Executors.newVirtualThreadPerTaskExecutor();
         ClientBuilder builder = TicketingClient.builder().url(arguments[0]);
         SilentLogger log = new SilentLogger();
         try (TicketingClient client = builder.logger(log).build()) {
@@ -35,13 +33,12 @@ final class VirtualThreads {
             for (int at = 0; at < 10_000; at++) {
                 int key = at % counts.length;
                 running.add(
-                        executor.submit(
-                                () -> {
-                                    try (Ticket ticket = client.acquire("virtual-" + key)) {
-                                        counts[key] += ticket.keys().size();
-                                    }
-                                    return null;
-                                }));
+                        executor.submit(() -> {
+                            try (Ticket ticket = client.acquire("virtual-" + key)) {
+                                counts[key] += ticket.keys().size();
+                            }
+                            return null;
+                        }));
             }
             for (Future<?> one : running) {
                 one.get();

@@ -116,10 +116,8 @@ final class Releasing {
             ticket.state = State.RELEASED;
             if (ticket.releaseFailure == null) {
                 Duration held = Duration.ofNanos(nowNs - ticket.grantedNs);
-                core.event(
-                        () ->
-                                new Event.Released(
-                                        Tickets.texts(ticket.shownKeys), ticket.token, held));
+                core.event(() ->
+                        new Event.Released(Tickets.texts(ticket.shownKeys), ticket.token, held));
             }
         }
         notifyReleaseWaiters(ticket, ticket.releaseFailure);

@@ -209,13 +209,12 @@ final class Rounds {
     Failure result() {
         String text =
                 failures.values().stream()
-                        .map(
-                                attempt ->
-                                        attempt.endpoint
-                                                + ": "
-                                                + attempt.failure.text()
-                                                + attempt.at
-                                                + hint(attempt))
+                        .map(attempt ->
+                                attempt.endpoint
+                                        + ": "
+                                        + attempt.failure.text()
+                                        + attempt.at
+                                        + hint(attempt))
                         .collect(Collectors.joining("; "));
         if (text.isEmpty()) {
             text = "no endpoint was left to try";

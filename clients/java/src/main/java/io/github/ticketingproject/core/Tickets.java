@@ -149,12 +149,11 @@ final class Tickets {
         ticket.state = State.HELD;
         ticket.grantedNs = nowNs;
         scheduleDeadline(ticket);
-        core.event(
-                () ->
-                        new Event.Granted(
-                                texts(ticket.shownKeys),
-                                ticket.token,
-                                Duration.ofNanos(nowNs - request.calledNs)));
+        core.event(() ->
+                new Event.Granted(
+                        texts(ticket.shownKeys),
+                        ticket.token,
+                        Duration.ofNanos(nowNs - request.calledNs)));
         core.requests.settle(request, ticket, null);
     }
 

@@ -208,20 +208,18 @@ public final class FakeClient implements TicketingClient {
 
     @Override
     public CompletableFuture<Void> pingAsync() {
-        return async(
-                () -> {
-                    ping();
-                    return null;
-                });
+        return async(() -> {
+            ping();
+            return null;
+        });
     }
 
     @Override
     public CompletableFuture<Void> closeAsync() {
-        return async(
-                () -> {
-                    close();
-                    return null;
-                });
+        return async(() -> {
+            close();
+            return null;
+        });
     }
 
     /** Runs the body synchronously and returns its outcome as a completed future. */

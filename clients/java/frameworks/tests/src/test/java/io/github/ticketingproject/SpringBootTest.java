@@ -52,18 +52,17 @@ class SpringBootTest {
                         "ticketing.secret=",
                         "ticketing.tls-authority=",
                         "ticketing.release-on-close=")
-                .run(
-                        context -> {
-                            var lock = context.getBean(TicketingLockRegistry.class).obtain("k");
-                            lock.lock();
-                            assertThat(lock.ticket().lease()).isEqualTo(Duration.ofMinutes(10));
-                            context.close();
-                            try (TicketingClient other = TestServer.shared().client().build()) {
-                                assertThat(other.inspect("boot/k").holderCount())
-                                        .as("shutdown leaves a working thread its lock")
-                                        .isOne();
-                            }
-                        });
+                .run(context -> {
+                    var lock = context.getBean(TicketingLockRegistry.class).obtain("k");
+                    lock.lock();
+                    assertThat(lock.ticket().lease()).isEqualTo(Duration.ofMinutes(10));
+                    context.close();
+                    try (TicketingClient other = TestServer.shared().client().build()) {
+                        assertThat(other.inspect("boot/k").holderCount())
+                                .as("shutdown leaves a working thread its lock")
+                                .isOne();
+                    }
+                });
     }
 
     /** REQ-HOST-DEATH */
@@ -71,30 +70,28 @@ class SpringBootTest {
     void aJobRunsAgainAfterAShortageAndAnyOtherErrorAsksForARestart() {
         runner.withConfiguration(
                         AutoConfigurations.of(ApplicationAvailabilityAutoConfiguration.class))
-                .run(
-                        context -> {
-                            var availability = context.getBean(ApplicationAvailability.class);
-                            AvailabilityChangeEvent.publish(context, LivenessState.CORRECT);
-                            TicketingClient client = context.getBean(TicketingClient.class);
-                            Ticket before = client.acquire("before-shortage");
-                            TestServer.failThread(client, new OutOfMemoryError("a test"));
-                            eventually("lost", () -> before.lostReason().isPresent());
-                            client.ping();
-                            var job =
-                                    new LockConfiguration(
-                                            Instant.now(),
-                                            "after-shortage",
-                                            Duration.ofMinutes(1),
-                                            Duration.ZERO);
-                            context.getBean(LockProvider.class).lock(job).orElseThrow().unlock();
-                            assertThat(availability.getLivenessState())
-                                    .isEqualTo(LivenessState.CORRECT);
+                .run(context -> {
+                    var availability = context.getBean(ApplicationAvailability.class);
+                    AvailabilityChangeEvent.publish(context, LivenessState.CORRECT);
+                    TicketingClient client = context.getBean(TicketingClient.class);
+                    Ticket before = client.acquire("before-shortage");
+                    TestServer.failThread(client, new OutOfMemoryError("a test"));
+                    eventually("lost", () -> before.lostReason().isPresent());
+                    client.ping();
+                    var job =
+                            new LockConfiguration(
+                                    Instant.now(),
+                                    "after-shortage",
+                                    Duration.ofMinutes(1),
+                                    Duration.ZERO);
+                    context.getBean(LockProvider.class).lock(job).orElseThrow().unlock();
+                    assertThat(availability.getLivenessState()).isEqualTo(LivenessState.CORRECT);
 
-                            TestServer.failThread(client, new NoClassDefFoundError("a test"));
-                            eventually(
-                                    "broken",
-                                    () -> availability.getLivenessState() == LivenessState.BROKEN);
-                        });
+                    TestServer.failThread(client, new NoClassDefFoundError("a test"));
+                    eventually(
+                            "broken",
+                            () -> availability.getLivenessState() == LivenessState.BROKEN);
+                });
     }
 
     @Test
@@ -105,30 +102,27 @@ class SpringBootTest {
                                 CompositeMeterRegistryAutoConfiguration.class,
                                 SimpleMetricsExportAutoConfiguration.class))
                 .withPropertyValues("ticketing.name=請求 1")
-                .run(
-                        context -> {
-                            var health = context.getBean(TicketingHealthIndicator.class).health();
-                            assertThat(health.getStatus()).isEqualTo(Status.UP);
-                            TicketingClient client = context.getBean(TicketingClient.class);
-                            Ticket ticket = client.acquire("metrics");
-                            assertThat(client.inspect("metrics").holders().get(0).name())
-                                    .isEqualTo("請求 1");
-                            client.tryAcquire("metrics", Duration.ofMillis(1));
-                            ticket.release();
-                            MeterRegistry meters = context.getBean(MeterRegistry.class);
-                            eventually("held", () -> meters.timer("ticketing.hold").count() == 1);
-                            assertThat(meters.get("ticketing.wait").timers())
-                                    .hasSize(2)
-                                    .allMatch(timer -> timer.count() == 1);
-                            assertThat(meters.find("ticketing.lost").counters())
-                                    .hasSameSizeAs(LostReason.values())
-                                    .allMatch(counter -> counter.count() == 0);
-                            client.acquire("metrics");
-                            client.close();
-                            var lost =
-                                    meters.get("ticketing.lost").tag("reason", "closed").counter();
-                            eventually("lost", () -> lost.count() == 1);
-                        });
+                .run(context -> {
+                    var health = context.getBean(TicketingHealthIndicator.class).health();
+                    assertThat(health.getStatus()).isEqualTo(Status.UP);
+                    TicketingClient client = context.getBean(TicketingClient.class);
+                    Ticket ticket = client.acquire("metrics");
+                    assertThat(client.inspect("metrics").holders().get(0).name()).isEqualTo("請求 1");
+                    client.tryAcquire("metrics", Duration.ofMillis(1));
+                    ticket.release();
+                    MeterRegistry meters = context.getBean(MeterRegistry.class);
+                    eventually("held", () -> meters.timer("ticketing.hold").count() == 1);
+                    assertThat(meters.get("ticketing.wait").timers())
+                            .hasSize(2)
+                            .allMatch(timer -> timer.count() == 1);
+                    assertThat(meters.find("ticketing.lost").counters())
+                            .hasSameSizeAs(LostReason.values())
+                            .allMatch(counter -> counter.count() == 0);
+                    client.acquire("metrics");
+                    client.close();
+                    var lost = meters.get("ticketing.lost").tag("reason", "closed").counter();
+                    eventually("lost", () -> lost.count() == 1);
+                });
     }
 
     private static TestServer serverForATeam(Path folder) throws Exception {
@@ -192,11 +186,10 @@ class SpringBootTest {
         record Exact(LockRegistry<DistributedLock> registry) {}
         runner.withBean(Wildcard.class).run(context -> assertThat(context).hasNotFailed());
         runner.withBean(Exact.class)
-                .run(
-                        context ->
-                                assertThat(context)
-                                        .getFailure()
-                                        .hasMessageContaining("No qualifying bean"));
+                .run(context ->
+                        assertThat(context)
+                                .getFailure()
+                                .hasMessageContaining("No qualifying bean"));
     }
 
     @Test
@@ -233,13 +226,12 @@ class SpringBootTest {
                         "ticketing.url=ticketing+unix://" + folder.resolve("none"),
                         "ticketing.secret=sesame",
                         "ticketing.reply-timeout=100ms");
-        alone.run(
-                context -> {
-                    var health = context.getBean(TicketingHealthIndicator.class).health();
-                    assertThat(health.getStatus()).isEqualTo(Status.DOWN);
-                    assertThat(context.getBean(TicketingProperties.class).toString())
-                            .doesNotContain("sesame");
-                });
+        alone.run(context -> {
+            var health = context.getBean(TicketingHealthIndicator.class).health();
+            assertThat(health.getStatus()).isEqualTo(Status.DOWN);
+            assertThat(context.getBean(TicketingProperties.class).toString())
+                    .doesNotContain("sesame");
+        });
         alone.withPropertyValues("ticketing.connect-for=0")
                 .run(context -> assertThat(context).getFailure().hasMessageContaining("no server"));
     }
@@ -259,24 +251,22 @@ class SpringBootTest {
 
     @Test
     void eachBeanNeedsItsFramework() {
-        runner.run(
-                context ->
-                        assertThat(context)
-                                .hasSingleBean(TicketingLockProvider.class)
-                                .hasSingleBean(TicketingLockRegistry.class));
+        runner.run(context ->
+                assertThat(context)
+                        .hasSingleBean(TicketingLockProvider.class)
+                        .hasSingleBean(TicketingLockRegistry.class));
         runner.withClassLoader(
                         new FilteredClassLoader(
                                 "net.javacrumbs",
                                 "io.micrometer",
                                 "org.springframework.integration",
                                 "org.springframework.boot.health"))
-                .run(
-                        context ->
-                                assertThat(context)
-                                        .hasSingleBean(TicketingClient.class)
-                                        .doesNotHaveBean(TicketingLockProvider.class)
-                                        .doesNotHaveBean(TicketingLockRegistry.class)
-                                        .doesNotHaveBean(TicketingHealthIndicator.class));
+                .run(context ->
+                        assertThat(context)
+                                .hasSingleBean(TicketingClient.class)
+                                .doesNotHaveBean(TicketingLockProvider.class)
+                                .doesNotHaveBean(TicketingLockRegistry.class)
+                                .doesNotHaveBean(TicketingHealthIndicator.class));
     }
 
     @Test
@@ -284,13 +274,12 @@ class SpringBootTest {
         runner.withBean(TicketingClient.class, FakeClient::new)
                 .withBean(LockProvider.class, () -> configuration -> Optional.empty())
                 .withPropertyValues("management.health.ticketing.enabled=false")
-                .run(
-                        context -> {
-                            assertThat(context)
-                                    .hasSingleBean(LockProvider.class)
-                                    .doesNotHaveBean(TicketingHealthIndicator.class);
-                            context.getBean(TicketingLockRegistry.class).obtain("k").lock();
-                            assertThat(context.getBean(FakeClient.class).tickets()).hasSize(1);
-                        });
+                .run(context -> {
+                    assertThat(context)
+                            .hasSingleBean(LockProvider.class)
+                            .doesNotHaveBean(TicketingHealthIndicator.class);
+                    context.getBean(TicketingLockRegistry.class).obtain("k").lock();
+                    assertThat(context.getBean(FakeClient.class).tickets()).hasSize(1);
+                });
     }
 }

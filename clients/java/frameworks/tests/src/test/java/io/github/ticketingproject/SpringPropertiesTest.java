@@ -45,24 +45,22 @@ class SpringPropertiesTest {
             strings = {"prefix", "uri", "secret-file", "key.prefix", "tls.authority", "url[0]"})
     void anUnknownPropertyStopsTheStartup(String name) {
         runner.withPropertyValues("ticketing." + name + "=x")
-                .run(
-                        context ->
-                                assertThat(context)
-                                        .getFailure()
-                                        .rootCause()
-                                        .hasMessageStartingWith("ticketing." + name + " is unknown")
-                                        .hasMessageContaining("key-prefix, lease"));
+                .run(context ->
+                        assertThat(context)
+                                .getFailure()
+                                .rootCause()
+                                .hasMessageStartingWith("ticketing." + name + " is unknown")
+                                .hasMessageContaining("key-prefix, lease"));
     }
 
     @Test
     void anUnknownSystemPropertyStopsTheStartup() {
         runner.withSystemProperties("ticketing.prefix=billing/")
-                .run(
-                        context ->
-                                assertThat(context)
-                                        .getFailure()
-                                        .rootCause()
-                                        .hasMessageContaining("systemProperties"));
+                .run(context ->
+                        assertThat(context)
+                                .getFailure()
+                                .rootCause()
+                                .hasMessageContaining("systemProperties"));
     }
 
     @ParameterizedTest
@@ -70,13 +68,9 @@ class SpringPropertiesTest {
     void everySpellingAndAResolvedPlaceholderAreUsed(String name) {
         runner.withPropertyValues(
                         "ticketing." + name + "=${stage}/", "stage=test", "ticketing-ui.theme=dark")
-                .run(
-                        context ->
-                                assertThat(
-                                                context.getBean(TicketingClient.class)
-                                                        .acquire(name)
-                                                        .handOver())
-                                        .endsWith(":test%2F" + name));
+                .run(context ->
+                        assertThat(context.getBean(TicketingClient.class).acquire(name).handOver())
+                                .endsWith(":test%2F" + name));
     }
 
     @ParameterizedTest
@@ -93,15 +87,14 @@ class SpringPropertiesTest {
             })
     void anUnresolvedPlaceholderStopsTheStartup(String name) {
         runner.withPropertyValues("ticketing." + name + "=${UNSET_STAGE}/")
-                .run(
-                        context ->
-                                assertThat(context)
-                                        .getFailure()
-                                        .rootCause()
-                                        .hasMessageStartingWith(
-                                                "ticketing."
-                                                        + name
-                                                        + " has the unresolved placeholder ${UNSET_STAGE}"));
+                .run(context ->
+                        assertThat(context)
+                                .getFailure()
+                                .rootCause()
+                                .hasMessageStartingWith(
+                                        "ticketing."
+                                                + name
+                                                + " has the unresolved placeholder ${UNSET_STAGE}"));
     }
 
     @ParameterizedTest

@@ -43,37 +43,34 @@ class SpringShutdownTest {
         scheduler.setWaitForTasksToCompleteOnShutdown(true);
         scheduler.setAwaitTerminationSeconds((int) TestServer.PATIENCE_S);
         runner.withBean(ThreadPoolTaskScheduler.class, () -> scheduler)
-                .run(
-                        context -> {
-                            LockProvider provider = context.getBean(LockProvider.class);
-                            var pool = scheduler.getScheduledExecutor();
-                            scheduler.submit(
-                                    () -> {
-                                        var lock = provider.lock(job(Duration.ZERO)).orElseThrow();
-                                        eventually("the shutdown waits", pool::isShutdown);
-                                        lock.unlock();
-                                        return null;
-                                    });
-                            eventually("it runs", () -> other.inspect("job").holderCount() == 1);
-                            context.close();
-                            assertThat(other.inspect("job").holderCount()).isZero();
-                        });
+                .run(context -> {
+                    LockProvider provider = context.getBean(LockProvider.class);
+                    var pool = scheduler.getScheduledExecutor();
+                    scheduler.submit(() -> {
+                        var lock = provider.lock(job(Duration.ZERO)).orElseThrow();
+                        eventually("the shutdown waits", pool::isShutdown);
+                        lock.unlock();
+                        return null;
+                    });
+                    eventually("it runs", () -> other.inspect("job").holderCount() == 1);
+                    context.close();
+                    assertThat(other.inspect("job").holderCount()).isZero();
+                });
     }
 
     @Test
     void aShortMinimumHoldIsKeptAndThenReleased() {
         runner.withPropertyValues("ticketing.release-on-close=true")
-                .run(
-                        context -> {
-                            Duration hold = Duration.ofSeconds(2);
-                            Instant earliest = Instant.now().plus(hold);
-                            LockProvider provider = context.getBean(LockProvider.class);
-                            provider.lock(job(hold)).orElseThrow().unlock();
-                            context.close();
-                            server.expectEmpty();
-                            assertThat(Instant.now()).isAfter(earliest);
-                            assertThat(server.leasesRunOut()).isZero();
-                        });
+                .run(context -> {
+                    Duration hold = Duration.ofSeconds(2);
+                    Instant earliest = Instant.now().plus(hold);
+                    LockProvider provider = context.getBean(LockProvider.class);
+                    provider.lock(job(hold)).orElseThrow().unlock();
+                    context.close();
+                    server.expectEmpty();
+                    assertThat(Instant.now()).isAfter(earliest);
+                    assertThat(server.leasesRunOut()).isZero();
+                });
     }
 
     @Test
@@ -88,20 +85,19 @@ class SpringShutdownTest {
                         mayStop.acquireUninterruptibly();
                     }
                 };
-        runner.run(
-                context -> {
-                    var registry = context.getBean(TicketingLockRegistry.class);
-                    var initiator = new LockRegistryLeaderInitiator(registry, candidate);
-                    initiator.setApplicationEventPublisher(event -> {});
-                    initiator.start();
-                    leads.await();
-                    initiator.stop();
-                    Thread closing = new Thread(context::close);
-                    closing.start();
-                    closing.join(Math.min(UNIT.toMillis(), 2_000));
-                    mayStop.release();
-                    closing.join();
-                    assertThat(other.inspect(candidate.getRole()).holderCount()).isZero();
-                });
+        runner.run(context -> {
+            var registry = context.getBean(TicketingLockRegistry.class);
+            var initiator = new LockRegistryLeaderInitiator(registry, candidate);
+            initiator.setApplicationEventPublisher(event -> {});
+            initiator.start();
+            leads.await();
+            initiator.stop();
+            Thread closing = new Thread(context::close);
+            closing.start();
+            closing.join(Math.min(UNIT.toMillis(), 2_000));
+            mayStop.release();
+            closing.join();
+            assertThat(other.inspect(candidate.getRole()).holderCount()).isZero();
+        });
     }
 }

@@ -115,18 +115,17 @@ final class MinimumHold {
 
     private void release(String reference) {
         client.adoptAsync(reference, fixed(RELEASE_MARGIN.multipliedBy(2)))
-                .whenComplete(
-                        (ticket, error) -> {
-                            if (ticket != null) {
-                                ticket.releaseAsync(); // Closing the client still delivers it.
-                                use.end();
-                            } else if (error instanceof TicketingException failure
-                                    && failure.kind() == Kind.CONNECTION) {
-                                releaseAfter(RETRY_DELAY, reference);
-                            } else {
-                                giveUp(error);
-                            }
-                        });
+                .whenComplete((ticket, error) -> {
+                    if (ticket != null) {
+                        ticket.releaseAsync(); // Closing the client still delivers it.
+                        use.end();
+                    } else if (error instanceof TicketingException failure
+                            && failure.kind() == Kind.CONNECTION) {
+                        releaseAfter(RETRY_DELAY, reference);
+                    } else {
+                        giveUp(error);
+                    }
+                });
     }
 
     /** The ticket is gone or the client is closed, so nothing is left to release. */
