@@ -10,8 +10,9 @@ if ! grep -qsF "$PWD/$old/" "$old/target/jars"; then
     rm -rf "$old"
     mkdir -p target/released
     cp -R "$released/clients/java" "$old"
+    # japicmp stays behind, because the jars with dependencies of 0.27.0 and 1.1.0 are not available.
     mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy -DoutputDirectory="$old" \
-        -Dartifact=com.github.siom79.japicmp:japicmp:1.1.0:jar:jar-with-dependencies
+        -Dartifact=com.github.siom79.japicmp:japicmp:0.23.1:jar:jar-with-dependencies
     ./build-jars.sh "$old"
 fi
 before=$(paste -s -d ';' "$old/target/jars")

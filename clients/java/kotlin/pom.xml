@@ -81,7 +81,8 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-enforcer-plugin</artifactId>
-        <version>3.8.0</version>
+        <!-- 3.8.0 does not start on Maven 3.8, whose users would be told to get 3.9 instead of 3.10. -->
+        <version>3.7.0</version>
         <executions>
           <execution>
             <goals>
