@@ -12,7 +12,17 @@ import psutil
 
 _POLL_S = 5.0
 _CLEAN_UP_S = 10.0
-_COMPILERS = {"rustc", "clippy-driver", "cc1", "cc1plus", "clang", "clang++", "compile"}
+_COMPILERS = {
+    "rustc",
+    "clippy-driver",
+    "cc1",
+    "cc1plus",
+    "clang",
+    "clang-22",
+    "clang++-22",
+    "clang++",
+    "compile",
+}
 
 
 class Processes:

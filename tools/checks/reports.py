@@ -71,8 +71,7 @@ def summary(counts: Counter[str]) -> str:
 
 def _go_events(report: Path) -> Iterator[dict[str, str]]:
     for line in report.read_text(encoding="utf-8", errors="replace").split("\n")[:-1]:
-        # Before Go 1.24, the messages of a failed build are plain text.
-        yield json.loads(line) if line.startswith("{") else {"Output": f"{line}\n"}
+        yield json.loads(line)
 
 
 def _junit_outcomes(report: Path) -> Iterator[str]:
