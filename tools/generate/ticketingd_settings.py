@@ -29,12 +29,12 @@ REWORDED = {
     "http-host": (
         " are always accepted",
         " are always accepted; unless you set this or --http-token-file, the console is off, and"
-        " without --data-dir so is /status",
+        " in memory mode so is /status",
     ),
     "http-token-file": (
         " or a certificate",
-        " or a certificate; unless you set this or --http-host, the console is off, and without"
-        " --data-dir so is /status",
+        " or a certificate; unless you set this or --http-host, the console is off, and in"
+        " memory mode so is /status",
     ),
     "admin-listen": (
         " (gRPC in ticketing-server, Connect in ticketingd)",
@@ -51,6 +51,7 @@ _KINDS: dict[object, str] = {
     values.parse_advertise: "OneAddress",
     values.parse_cluster: "Nodes",
     values.parse_host_names: "HostNames",
+    values.parse_key_patterns: "KeyPatterns",
     values.parse_path: "File",
 }
 _TEMPLATE = """\
@@ -75,6 +76,7 @@ pub enum Kind {
     OneAddress,
     Nodes,
     HostNames,
+    KeyPatterns,
     File,
     Directory,
     Count(u64, u64),

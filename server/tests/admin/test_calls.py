@@ -171,7 +171,8 @@ def test_a_forced_release_names_key_and_token() -> None:
     async def body(server: Serving, caller: Caller) -> None:
         assert await caller.refusal("ForceRelease", key=b"a b", token=1) == (
             "NOT_FOUND",
-            "nobody holds the key a b; see: ticketing-admin tickets --key 'a b'",
+            "nobody holds the key a b, or it lacks the client's key prefix; see: ticketing-admin"
+            " tickets --key 'a b'",
         )
         assert await caller.refusal("ForceRelease", token=1) == (
             "INVALID_ARGUMENT",

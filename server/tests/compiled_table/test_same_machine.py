@@ -87,6 +87,7 @@ class Pair:
         for replica in (self.python, self.native):
             replies: list[tuple[int, bytes]] = []
             replica.table.report_slow_holds(29)
+            replica.table.expect_long_holds(("a*",))
             try:
                 replica.apply(entry, None, replies)
             except ValueError:
@@ -150,6 +151,8 @@ def shown(table: Table) -> dict[str, object]:
     clients = [record.ticket.client for record in records if record and record.ticket]
     cursors = [(key, ticket.token) for key in keys for ticket in table.holders(key, 0, 40)[::13]]
     return {
+        "stuck": table.stuck(),
+        "oldest waiter": table.oldest_arrived_ns(),
         "keys": dict(zip(keys, records, strict=True)),
         "shared": table.shared([*keys, b"nobody's"]),
         "holders": [table.holders(key, after, 50) for key, after in asked + cursors],

@@ -41,7 +41,7 @@ def write_snapshot(
     with closing(RealDirectory(path)) as directory:
         store, _, _, identity = Store.open(directory, iter(range(slot + 1, 1_000)))
         configuration = Configuration(bytes([slot]) * 16, ((slot, identity.node_id),), slots)
-        snapshot = Snapshot(index=index, term=1, stamp=0, configuration=configuration)
+        snapshot = Snapshot(index=index, term=1, stamp=replica.stamp, configuration=configuration)
         file = snapshot_file.encode(snapshot, replica.dump())
         store.write(
             [Save(number=1, hard_state=HardState(1), snapshot=snapshot, entries=())], install=file

@@ -48,6 +48,18 @@ pub fn convert(py: Python<'_>, event: Event) -> PyResult<Named<'_>> {
             fields.set_item("waiters", gave_up.waiters)?;
             gave_up.name()
         }
+        Event::Stuck {
+            keys,
+            token,
+            client,
+            held_ns,
+            waited_for,
+        } => {
+            set_keys(&keys)?;
+            set_ticket(token, client, held_ns)?;
+            fields.set_item("waited_for", PyBytes::new(py, &waited_for))?;
+            "key_stuck"
+        }
         Event::OldToken(key, token, client) => {
             set_keys(&[key])?;
             fields.set_item("token", token)?;

@@ -40,6 +40,7 @@ fn ticket_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Boun
         table.lease_end(number),
         ticket.keys.limit(),
         label,
+        table.is_stuck(number),
     )
         .into_pyobject(py)
 }
@@ -87,6 +88,24 @@ pub fn oldest_of<'py>(
 #[pyfunction]
 pub fn oldest_began_ns(table: &PyTable) -> PyResult<Option<u64>> {
     Ok(table.read()?.oldest_began_ns())
+}
+
+/// Return when the first waiter arrived that isn't a standby, or None.
+#[pyfunction]
+pub fn oldest_arrived_ns(table: &PyTable) -> PyResult<Option<u64>> {
+    Ok(table.read()?.oldest_arrived_ns())
+}
+
+/// Return the key that each stuck ticket has kept others from, by token.
+#[pyfunction]
+pub fn stuck<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
+    let table = table.read()?;
+    let keys = PyDict::new(py);
+    for found in table.stuck(0) {
+        let key = PyBytes::new(py, table.keys.bytes(found.cell));
+        keys.set_item(table.tickets[found.ticket].token, key)?;
+    }
+    Ok(keys)
 }
 
 /// Return up to `limit` of a key's tickets, starting after the token `after`.

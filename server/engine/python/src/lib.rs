@@ -12,6 +12,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use ticketing_table::batch::{self, Batch};
 use ticketing_table::image;
+use ticketing_table::patterns::KeyPatterns;
 use ticketing_table::table::{Limits, Table, SHARING_VERSION, TABLE_VERSION};
 use ticketing_table::trim::TrimSchedule;
 use ticketing_table::wire::{self, Frame};
@@ -135,6 +136,10 @@ impl PyTable {
 
     fn report_slow_holds(&mut self, over_ms: u64) -> PyResult<()> {
         self.change(|table, _| table.report_slow_holds(over_ms))
+    }
+
+    fn expect_long_holds(&mut self, patterns: Vec<String>) -> PyResult<()> {
+        self.change(|table, _| table.expect_long_holds(KeyPatterns::new(&patterns)))
     }
 
     /// Apply a log entry's payload. If the payload is invalid, raise `ValueError` and leave the
@@ -387,11 +392,12 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 9;
+    const INTERFACE: u32 = 10;
 
     #[pymodule_export]
     use super::inspect::{
-        counts, holders, keys, oldest_began_ns, oldest_of, queue, sizes, slot_of, waiters,
+        counts, holders, keys, oldest_arrived_ns, oldest_began_ns, oldest_of, queue, sizes,
+        slot_of, stuck, waiters,
     };
     #[pymodule_export]
     use super::{Inbox, PyTable};

@@ -340,6 +340,7 @@ impl Table {
             self.counts.count(op, Answer::Granted);
         } else if wait_ms == 0 {
             self.answer(link, wire::TIMED_OUT, request_id, op, Answer::TimedOut);
+            self.turned_away(requested.cells(), limit, true, now);
         } else if let Some((resource, most)) = self.reached_limit(requested, same_id) {
             self.overloaded(link, op, request_id, resource, most);
         } else {
@@ -478,7 +479,8 @@ impl Table {
             self.forbid(link, Op::Extend, request_id, [&tail[LEASE_BYTES..]]);
             return true;
         }
-        let end_ns = self.lease_end(ticket).max(now + u64::from(lease_ms) * MS);
+        let old_end_ns = self.lease_end(ticket);
+        let end_ns = old_end_ns.max(now + u64::from(lease_ms) * MS);
         self.set_lease_end(ticket, end_ns);
         let client = self.links[link].client;
         let earlier =
@@ -486,6 +488,9 @@ impl Table {
         if earlier != client {
             self.counts.tickets_by_client.add(earlier, -1);
             self.counts.tickets_by_client.add(client, 1);
+        }
+        if end_ns > old_end_ns {
+            self.renewed(ticket, now);
         }
         let left_ms = u32::try_from((end_ns - now) / MS).unwrap_or(u32::MAX);
         wire::reply(

@@ -127,6 +127,14 @@ pub enum Event {
     /// time, and why it ended.
     Slow(Vec<Vec<u8>>, u64, u64, u64, &'static str),
     GaveUp(GaveUp),
+    /// A ticket was renewed although it has long kept others from the key `waited_for`.
+    Stuck {
+        keys: Vec<Vec<u8>>,
+        token: u64,
+        client: u64,
+        held_ns: u64,
+        waited_for: Vec<u8>,
+    },
     /// A client extended a token that is older than the table, after grants had begun. The fields
     /// are the key, token and client id.
     OldToken(Vec<u8>, u64, u64),

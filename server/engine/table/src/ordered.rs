@@ -34,6 +34,14 @@ impl Ordered {
         self.head.front().map_or(NONE, |&(_, item)| item)
     }
 
+    /// The last item, or `NONE`.
+    pub fn last(&self) -> u32 {
+        match self.tail.last_key_value() {
+            Some((_, &item)) => item,
+            None => self.head.back().map_or(NONE, |&(_, item)| item),
+        }
+    }
+
     /// The item with this order, or `NONE`.
     pub fn get(&self, order: u64) -> u32 {
         match self.head.get(self.place_in_head(order)) {

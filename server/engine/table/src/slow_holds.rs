@@ -46,6 +46,7 @@ impl Table {
     /// Call `leave` for a waiter that got nothing, and report each obstacle in its way once.
     pub(crate) fn give_up(&mut self, number: u32, reason: &'static str, now: u64) -> Waiter {
         let waiter = self.leave(number);
+        self.turned_away(waiter.keys.cells(), waiter.keys.limit(), false, now);
         if self.slow_hold_ns == NEVER {
             return waiter;
         }
@@ -98,7 +99,7 @@ impl Table {
         (joined < waiter.joined).then_some((Obstacle::Waiter { joined, client }, &first.keys))
     }
 
-    fn copy_keys(&self, keys: &KeyRefs) -> Vec<Vec<u8>> {
+    pub(crate) fn copy_keys(&self, keys: &KeyRefs) -> Vec<Vec<u8>> {
         let copy = |&cell: &u32| self.keys.bytes(cell).to_vec();
         keys.cells().iter().map(copy).collect()
     }

@@ -12,6 +12,7 @@ use crate::queues::{Line, Link, Queue, Waiter, WaitersByRequest};
 use crate::sharing::Sharing;
 use crate::slab::{Slab, NONE};
 use crate::spare::BufferPool;
+use crate::stuck::Watch;
 use crate::tickets::Tickets;
 use crate::wire;
 
@@ -158,6 +159,8 @@ pub struct Table {
     pub requests: usize,
     /// The age above which a ticket counts as slow, or `NEVER`. It isn't part of the image.
     pub(crate) slow_hold_ns: u64,
+    /// What finds the stuck tickets. It isn't part of the image.
+    pub(crate) watch: Watch,
     pub(crate) spare: BufferPool,
     /// A lower bound on the tokens in each chunk of `tickets`. Only `oldest_began_ns` uses it.
     pub(crate) token_floors: Mutex<Vec<u64>>,
@@ -207,6 +210,7 @@ impl Table {
             work: 0,
             requests: 0,
             slow_hold_ns: NEVER,
+            watch: Watch::default(),
             spare: BufferPool::default(),
             token_floors: Mutex::default(),
         }

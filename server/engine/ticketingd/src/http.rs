@@ -115,7 +115,7 @@ impl Guards {
             .filter(|_| page == Guarded::Status || self.console.is_some())
         else {
             let what = if page == Guarded::Status {
-                "Without --data-dir, /status"
+                "In memory mode, /status"
             } else {
                 "The console"
             };

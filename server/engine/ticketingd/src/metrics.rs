@@ -228,6 +228,7 @@ fn table(page: &mut Page, table: &Table, now: u64) {
             .oldest_began_ns()
             .map_or(0, |began_ns| now.saturating_sub(began_ns)),
     ));
+    page.metric(m::STUCK_TICKETS).is(table.stuck(0).count());
     page.metric(m::WAITERS);
     page.by(
         "state",
@@ -245,9 +246,8 @@ fn table(page: &mut Page, table: &Table, now: u64) {
         .unwrap_or(0);
     page.metric(m::LONGEST_QUEUE_WAITERS).is(longest);
     let oldest_ns = table
-        .waiters
-        .get(table.line.first)
-        .map_or(0, |waiter| now.saturating_sub(waiter.arrived_ns));
+        .oldest_arrived_ns()
+        .map_or(0, |arrived_ns| now.saturating_sub(arrived_ns));
     page.metric(m::OLDEST_WAITER_AGE_SECONDS);
     page.is(seconds(oldest_ns));
 }

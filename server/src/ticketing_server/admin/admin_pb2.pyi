@@ -72,6 +72,7 @@ class StatusResponse(_Message):
     not_ready: str
     shared_tickets: int
     table_version: int
+    stuck_tickets: int
     def __init__(
         self,
         *,
@@ -99,6 +100,7 @@ class StatusResponse(_Message):
         not_ready: str | None = ...,
         shared_tickets: int | None = ...,
         table_version: int | None = ...,
+        stuck_tickets: int | None = ...,
     ) -> None: ...
 
 class Pause(_Message):
@@ -152,6 +154,7 @@ class Ticket(_Message):
     left_ms: int
     limit: int
     last_name: str
+    stuck: bool
     def __init__(
         self,
         *,
@@ -165,6 +168,7 @@ class Ticket(_Message):
         left_ms: int | None = ...,
         limit: int | None = ...,
         last_name: str | None = ...,
+        stuck: bool | None = ...,
     ) -> None: ...
 
 class Waiter(_Message):
@@ -202,6 +206,7 @@ class ListTicketsRequest(_Message):
     after: int
     limit: int
     prefix: bytes
+    stuck: bool
     def __init__(
         self,
         *,
@@ -209,6 +214,7 @@ class ListTicketsRequest(_Message):
         after: int | None = ...,
         limit: int | None = ...,
         prefix: bytes | None = ...,
+        stuck: bool | None = ...,
     ) -> None: ...
 
 class ListTicketsResponse(_Message):

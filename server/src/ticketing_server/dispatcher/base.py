@@ -241,6 +241,7 @@ class BaseDispatcher(Inspectable):
         """See `Dispatcher.configure`."""
         self._limits = limits
         self.table.report_slow_holds(limits.slow_hold_ms)
+        self.table.expect_long_holds(limits.long_held_keys)
         self._authority = self._authority._replace(
             secrets=Secrets(secrets), keepalive_s=limits.keepalive_s
         )

@@ -12,6 +12,7 @@ from ticketing_server.driver.repeats import Repeats
 from ticketing_server.driver.walker import Walker
 from ticketing_server.table.reports import (
     GRACE_TOO_SHORT,
+    KEY_STUCK,
     SLOW_HOLD,
     WAITER_BLOCKED,
     WAITER_GAVE_UP,
@@ -48,7 +49,9 @@ Unlisted events are logged as warnings, because they may need an operator's atte
 """
 _TEXTS = {
     GRACE_TOO_SHORT: "a client still uses a ticket that this server has forgotten, and grants have"
-    " begun, so its key may have two holders; set --restart-grace to your longest lease"
+    " begun, so its key may have two holders; set --restart-grace to your longest lease",
+    KEY_STUCK: "this holder keeps others out and still renews its ticket; if it hangs, stop it; if"
+    " it is meant to hold the key for so long, add the key to --long-held-keys",
 }
 
 

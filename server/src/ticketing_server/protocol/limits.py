@@ -73,6 +73,8 @@ class Limits:
 
     With 0, neither such tickets nor waiters that give up are logged.
     """
+    long_held_keys: tuple[str, ...] = ("*leader",)
+    """Patterns for the keys that are meant to be held for a long time. Only reports use them."""
 
     @property
     def handshakes_max(self) -> int:

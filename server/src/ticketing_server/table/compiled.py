@@ -22,7 +22,7 @@ from ticketing_server.table.interface import (
 from ticketing_server.table.link import Link
 from ticketing_server.table.reports import Event, Histogram, TableCounts
 
-INTERFACE = 9
+INTERFACE = 10
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
@@ -116,6 +116,9 @@ class CompiledTable:
 
     def report_slow_holds(self, over_ms: int) -> None:
         self._core.report_slow_holds(over_ms)
+
+    def expect_long_holds(self, patterns: tuple[str, ...]) -> None:
+        self._core.expect_long_holds(patterns)
 
     def inbox(self) -> CompiledInbox:
         return CompiledInbox(self._library.Inbox(), self._core)
@@ -238,6 +241,13 @@ class CompiledTable:
     def oldest_began_ns(self) -> int | None:
         began_ns: int | None = self._library.oldest_began_ns(self._core)
         return began_ns
+
+    def oldest_arrived_ns(self) -> int | None:
+        arrived_ns: int | None = self._library.oldest_arrived_ns(self._core)
+        return arrived_ns
+
+    def stuck(self) -> dict[int, bytes]:
+        return dict(self._library.stuck(self._core))
 
     def key(self, key: bytes) -> KeyRecord | None:
         slot = self._library.slot_of(self._core, key)

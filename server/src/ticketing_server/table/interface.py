@@ -53,6 +53,8 @@ class TicketRecord(NamedTuple):
     """How many holders the ticket tolerates: 1 if exclusive, `HOLDER_LIMIT_SHARED` for a reader."""
     label: bytes
     """The label of the current connection of `client`, or empty if the table knows none."""
+    is_stuck: bool
+    """Whether `Table.stuck` lists the ticket."""
 
 
 class WaiterRecord(NamedTuple):
@@ -146,6 +148,12 @@ class Table(Protocol):
 
         With 0, as in a new or loaded table, neither is reported. Only events depend on this, so
         replicas may differ.
+        """
+
+    def expect_long_holds(self, patterns: tuple[str, ...]) -> None:
+        """Never count the holders of the keys that match these `KeyPatterns` as stuck.
+
+        A new or loaded table has no patterns. Only reports depend on them, so replicas may differ.
         """
 
     def inbox(self) -> Inbox:
@@ -244,6 +252,19 @@ class Table(Protocol):
         """Return `began_ns` of the ticket with the lowest token, or None if there is no ticket.
 
         That is the time of the grant, or of its repetition if the client resent the request.
+        """
+
+    def oldest_arrived_ns(self) -> int | None:
+        """Return `arrived_ns` of the first waiter that isn't a standby, or None.
+
+        A standby waits only for long-held keys. The search ends after 10,000 of them.
+        """
+
+    def stuck(self) -> dict[int, bytes]:
+        """Return the tokens of the stuck tickets in order, each with the key that others wanted.
+
+        A ticket is stuck if it is still renewed although it has long kept others out. At most
+        10,000 are found, and a loaded table has to find them again.
         """
 
     def key(self, key: bytes) -> KeyRecord | None:

@@ -16,6 +16,8 @@ WAITER_GAVE_UP = "waiter_gave_up"
 """The event for a ticket behind which a waiter leaves the queue without a grant."""
 WAITER_BLOCKED = "waiter_blocked"
 """The event for a waiter that leaves the queue of a free key without a grant."""
+KEY_STUCK = "key_stuck"
+"""The event for a ticket that is still renewed although it has long kept others out."""
 
 
 class Event(NamedTuple):

@@ -11,7 +11,7 @@ Level = Literal["good", "warning", "bad"]
 LAG_MAX_S = 0.1
 
 
-def health(state: ServerState) -> tuple[Level, str]:
+def health(state: ServerState, stuck_tickets: int = 0) -> tuple[Level, str]:
     """Return the severity level and summary shown at the top of the console."""
     if state.draining:
         return "warning", "This server is shutting down."
@@ -27,6 +27,10 @@ def health(state: ServerState) -> tuple[Level, str]:
         if old := [f"node {member.slot}" for member in status.members if member.blocks_upgrade]:
             level = "warning" if level == "good" else level
             text = f"{text} The upgrade waits for {' and '.join(old)}."
+    if stuck_tickets:
+        verb = "ticket is" if stuck_tickets == 1 else "tickets are"
+        level = "warning" if level == "good" else level
+        text = f"{stuck_tickets} {verb} stuck. {text}"
     if state.driver is not None and (sync_s := state.driver.health.slow_sync_s()):
         level = "warning"
         text = f"{text} This server's disk is slow: a write took {sync_s:.1f} s."

@@ -149,6 +149,7 @@ def _table_families(counters: Counters) -> Iterator[Metric]:
     yield family(m.TICKETS, counters.tickets)
     yield family(m.HELD_KEYS, counters.held_keys)
     yield family(m.OLDEST_TICKET_AGE_SECONDS, counters.oldest_ticket_age_ns / 1e9)
+    yield family(m.STUCK_TICKETS, counters.stuck_tickets)
     yield family(m.SHARED_TICKETS, counters.shared_tickets)
     yield family(m.TABLE_VERSION, counters.table_version)
     yield family(

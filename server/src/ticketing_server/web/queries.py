@@ -34,6 +34,7 @@ from ticketing_server.web.status import limit_fields, summary_fields, ticket_fie
 KEYS_PER_PAGE = 50
 WAITERS_PER_PAGE = 100
 HOLDERS_PER_PAGE = 20
+STUCK_SHOWN = 8
 _PAGES_MAX = 32
 """The maximum number of cached pages of keys."""
 _Step = TypeVar("_Step")
@@ -104,7 +105,7 @@ class Queries:
         _, oldest = self._dispatcher.overview(1)
         first = oldest[0] if oldest else None
         counters = self._counters()
-        level, text = health(self._state)
+        level, text = health(self._state, counters.stuck_tickets)
         driver = self._state.driver
         syncs = (
             None
@@ -118,6 +119,7 @@ class Queries:
             "knows_clients": self._state.knows_clients,
             "actions_off": self._actions_off,
             "oldest_waiter": None if first is None else waiter_fields(first),
+            "stuck": [self._row(row) for row in self._dispatcher.stuck_rows(STUCK_SHOWN)],
             "sync_p99_s": syncs,
             "history": self._history.fields(),
         }

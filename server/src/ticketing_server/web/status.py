@@ -73,6 +73,7 @@ def summary_fields(counters: Counters, state: ServerState) -> dict[str, Any]:
         "tickets": counters.tickets,
         "held_keys": counters.held_keys,
         "shared_tickets": counters.shared_tickets,
+        "stuck_tickets": counters.stuck_tickets,
         "waiters": counters.waiters_attached
         + counters.waiters_held_back
         + counters.waiters_detached,
@@ -111,6 +112,7 @@ def ticket_fields(ticket: TicketInfo, state: ServerState) -> dict[str, Any]:
         "connected": ticket.connection is not None if state.knows_clients else None,
         "held_s": _seconds(ticket.held_ns),
         "left_s": _seconds(ticket.left_ns),
+        "stuck": ticket.is_stuck,
         **limit_fields(ticket.limit),
     }
 

@@ -105,8 +105,8 @@ def test_followers_list_applied_state_and_refer_other_calls_to_the_leader(
         assert shown["name"].startswith("holder")
         words = ("force-release", "orders/42", token)
         assert tool.refusal(REFUSED, *words, *at(follower)) == (
-            "only the leader can end tickets, and this node is a follower; set --address to the"
-            f" node that clients reach at {cluster.addresses[leader]}"
+            "only the leader can end tickets, and this node is a follower; do this on the"
+            f" leader's machine, which clients reach at {cluster.addresses[leader]}"
         )
         released = tool.from_json(*words, *at(cluster.nodes[leader]))["released"]
         assert released["token"] == token
@@ -119,7 +119,7 @@ def test_transfer_moves_the_lead_to_the_chosen_node(tool: Tool, cluster: Cluster
     leader = cluster.leader(unanimous=True)
     to = (leader + 1) % 3
     words = ("transfer", "--to", str(to))
-    assert "set --address to the node that clients reach at" in tool.refusal(
+    assert "on the leader's machine, which clients reach at" in tool.refusal(
         REFUSED, *words, *at(cluster.nodes[to])
     )
     assert tool.refusal(

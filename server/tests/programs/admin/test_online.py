@@ -39,6 +39,7 @@ def test_status_as_table_and_json(tool: Tool, server: Server) -> None:
         + r"up             \S+\n"
         + r"draining       no\n"
         + r"tickets        0 of 0 keys\n"
+        + r"stuck tickets  0\n"
         + r"waiters        0 attached, 0 held back, 0 detached\n"
         + r"longest queue  0\n"
         + r"oldest waiter  0ms\n"
@@ -81,6 +82,13 @@ def test_lists_page_filter_and_line_up(tool: Tool, server: Server) -> None:
         assert none[1:] == ["JOINED  STATE  WAITED  LEFT  NAME  PEER  CLIENT  KEYS"]
 
 
+@pytest.mark.parametrize("words", ["tickets --key", "waiters --key", "release-prefix"])
+def test_finding_nothing_mentions_the_key_prefix(tool: Tool, server: Server, words: str) -> None:
+    with ticketing.sync.connect(server.url, key_prefix="shop/") as client, client.acquire("k"):
+        assert "has a key prefix" in tool.output(*words.split(), "k", *at(server))
+        assert "key prefix" not in tool.output("tickets", "--key", "shop/k", *at(server))
+
+
 def test_a_limit_over_a_page_is_fetched_page_by_page(
     tool: Tool, server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -110,7 +118,7 @@ def test_force_release_names_the_holder(tool: Tool, server: Server) -> None:
         assert lost.wait(WAIT_S)
         again = tool.refusal(REFUSED, "force-release", "a b", str(ticket.token), *at(server))
         assert again == (
-            "nobody holds the key a b; see: "
+            "nobody holds the key a b, or it lacks the client's key prefix; see: "
             f"{tool.in_hints()} {' '.join(at(server))} tickets --key 'a b'"
         )
         other = client.acquire("c d")

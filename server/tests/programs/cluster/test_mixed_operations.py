@@ -128,7 +128,7 @@ def test_the_leader_shows_a_node_that_is_down_and_its_successor(
     ]
     assert samples(node, "up") == {follower: 1, "2": 0}
     assert PYTHON_TOOL.refusal(REFUSED, "transfer", *at(mixed.nodes[OTHER])).startswith(
-        "only the leader can transfer leadership, and this node is a learner; set --address"
+        "only the leader can transfer leadership, and this node is a learner; do this on the"
     )
     eventually(lambda: " not_ready: this node is joining" in mixed.nodes[OTHER].log, "it says so")
     PYTHON_TOOL.output("transfer", "--reason", "why", *at(node))

@@ -50,7 +50,7 @@ def compare(given: Given) -> None:
 
 def load(given: Given) -> Settings:
     """Load settings as the reference does, and check that ticketingd agrees."""
-    # Without --data-dir, ticketingd needs this setting to have /status at all.
+    # In memory mode, ticketingd needs this setting to have /status at all.
     more = {} if given.text("http-listen") == "off" else {"http-host": ("localhost", "flag")}
     compare(replace(given, values=more | dict(given.values)))
     return reference.load(given)

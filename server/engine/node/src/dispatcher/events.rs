@@ -14,6 +14,9 @@ const SHORT_HOLDS: &str = "short_holds";
 const GRACE_TOO_SHORT: &str =
     "a client still uses a ticket that this server has forgotten, and grants have begun, so \
     its key may have two holders; set --restart-grace to your longest lease";
+const KEY_STUCK: &str =
+    "this holder keeps others out and still renews its ticket; if it hangs, stop it; if it is \
+    meant to hold the key for so long, add the key to --long-held-keys";
 
 impl<S, M: Mode> Dispatcher<S, M> {
     pub(crate) fn log_limit(&mut self, resource: &'static str, limit: u64, now: u64) {
@@ -70,6 +73,20 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 }
             }
             Event::GaveUp(gave_up) => self.log_gave_up(gave_up, now),
+            Event::Stuck {
+                keys,
+                token,
+                client,
+                held_ns,
+                waited_for,
+            } => {
+                self.log
+                    .limited(now, Level::Warning, "key_stuck", KEY_STUCK, || {
+                        let mut fields = ticket_fields(keys, token, client, held_ns);
+                        fields.push(("waited_for", Value::Text(waited_for)));
+                        [fields, self.name_client(client)].concat()
+                    });
+            }
             Event::OldToken(key, token, client) => {
                 self.log.limited(
                     now,

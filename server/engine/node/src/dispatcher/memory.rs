@@ -3,6 +3,7 @@
 use std::mem::take;
 
 use ticketing_table::batch::{self, Batch};
+use ticketing_table::patterns::KeyPatterns;
 use ticketing_table::table::Table;
 
 use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
@@ -110,6 +111,11 @@ impl<S> MemoryDispatcher<S> {
             secrets,
             log,
         )
+    }
+
+    /// See `Table::expect_long_holds`.
+    pub fn expect_long_holds(&mut self, keys: KeyPatterns) {
+        self.mode.table.expect_long_holds(keys);
     }
 
     /// Run the timers and this turn's requests. Return when the next turn is due, or `NEVER`.

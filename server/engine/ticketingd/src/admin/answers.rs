@@ -73,7 +73,6 @@ impl<C: Backend> Host<'_, C> {
         let dispatcher = self.core.view();
         let table = self.core.view().table();
         let pause = self.core.pause(self.now);
-        let oldest_waiter = table.waiters.get(table.line.first);
         let state = self.state();
         let status = self.core.report(self.now).map(|node| node.status);
         let is_in_cluster = state.mode() == pb::Mode::Cluster;
@@ -96,8 +95,8 @@ impl<C: Backend> Host<'_, C> {
             waiters_held_back: table.held_back as u64,
             waiters_detached: table.detached as u64,
             longest_queue: longest_queue as u64,
-            oldest_waiter_age_ms: oldest_waiter.map_or(0, |waiter| {
-                self.table_time().saturating_sub(waiter.arrived_ns) / MS
+            oldest_waiter_age_ms: table.oldest_arrived_ns().map_or(0, |arrived_ns| {
+                self.table_time().saturating_sub(arrived_ns) / MS
             }),
             connections: dispatcher.counters.welcomed.values().sum(),
             grants: dispatcher.mode.totals().grants,
@@ -120,6 +119,7 @@ impl<C: Backend> Host<'_, C> {
             not_ready: self.core.not_ready(self.now).unwrap_or_default(),
             shared_tickets: table.sharing.tickets as u64,
             table_version: table.version.into(),
+            stuck_tickets: table.stuck(0).count() as u64,
         }
     }
 }
@@ -170,6 +170,7 @@ pub fn ticket(core: &impl Backend, number: u32, now: u64) -> pb::Ticket {
         held_ms: now.saturating_sub(ticket.began_ns) / MS,
         left_ms: table.lease_end(number).saturating_sub(now) / MS,
         limit: ticket.keys.limit().into(),
+        stuck: table.is_stuck(number),
         last_name: if connection.is_some() {
             String::new()
         } else {

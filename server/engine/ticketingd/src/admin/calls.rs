@@ -162,12 +162,18 @@ impl Call {
                     after,
                     limit,
                     prefix,
+                    stuck,
                 } = self.decode()?;
                 if !key.is_empty() && !prefix.is_empty() {
                     return Err(Code::InvalidArgument.because("give a key or a prefix, not both"));
                 }
+                if stuck && !(key.is_empty() && prefix.is_empty()) {
+                    let text = "stuck can't be combined with a key or a prefix";
+                    return Err(Code::InvalidArgument.because(text));
+                }
                 let mut walk = Walk::new(checked_key(key)?, after, table.last_token, limit);
                 walk.prefix = checked_key(prefix)?;
+                walk.only_stuck = stuck;
                 self.use_bookmark(&mut walk, table.tickets.len());
                 State::Tickets(walk)
             }
@@ -193,9 +199,9 @@ impl Call {
         Ok(Progress::Pending(host.now))
     }
 
-    /// Return where a walk stands, or None if it lists only one key and needs no bookmark.
+    /// Return where a walk stands, or None if it needs no scan, and so no bookmark.
     fn place<T>(&self, walk: &Walk<T>) -> Option<Place> {
-        walk.key.is_empty().then(|| Place {
+        (walk.key.is_empty() && !walk.only_stuck).then(|| Place {
             method: self.request.method,
             prefix: walk.prefix.clone(),
             after: walk.after,
@@ -414,8 +420,8 @@ fn expect_leader(state: &pb::AppliedState, what: &str) -> Result<(), Refusal> {
                 format!("only the leader can {what}, and there is none now; try again in a second")
             }
             leader => format!(
-                "only the leader can {what}, and this node is a {role}; set --address to the node \
-                 that clients reach at {leader}"
+                "only the leader can {what}, and this node is a {role}; do this on the leader's \
+                 machine, which clients reach at {leader}"
             ),
         }),
     )
@@ -454,7 +460,11 @@ pub fn no_such_ticket(table: &Table, key: &[u8], token: i128) -> Refusal {
     let name = readable(key);
     let look = look(key);
     let held = match holders.next() {
-        None => return Code::NotFound.because(format!("nobody holds the key {name}; {look}")),
+        None => {
+            let text =
+                format!("nobody holds the key {name}, or it lacks the client's key prefix; {look}");
+            return Code::NotFound.because(text);
+        }
         Some(only) if count == 1 => format!(
             "is held with token {}, not {token}",
             table.tickets[only].token

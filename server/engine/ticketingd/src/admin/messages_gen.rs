@@ -116,6 +116,8 @@ pub struct StatusResponse {
     pub shared_tickets: u64,
     #[prost(uint32, tag = "24")]
     pub table_version: u32,
+    #[prost(uint64, tag = "25")]
+    pub stuck_tickets: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -181,6 +183,8 @@ pub struct Ticket {
     pub limit: u32,
     #[prost(string, tag = "10")]
     pub last_name: String,
+    #[prost(bool, tag = "11")]
+    pub stuck: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -226,6 +230,8 @@ pub struct ListTicketsRequest {
     pub limit: u32,
     #[prost(bytes = "vec", tag = "4")]
     pub prefix: Vec<u8>,
+    #[prost(bool, tag = "5")]
+    pub stuck: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

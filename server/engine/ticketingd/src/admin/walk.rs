@@ -33,6 +33,8 @@ pub struct Walk<T> {
     pub(super) key: Vec<u8>,
     /// Without a key, only the tickets that have a key with this prefix are listed.
     pub(super) prefix: Vec<u8>,
+    /// Whether only stuck tickets are listed. There is then no key or prefix.
+    pub(super) only_stuck: bool,
     pub(super) after: u64,
     /// Items that are newer than the walk are left out. The scan could find one of them but miss an
     /// older one, which the next page would then skip too.
@@ -64,6 +66,7 @@ impl<T: prost::Message> Walk<T> {
         Walk {
             key,
             prefix: Vec::new(),
+            only_stuck: false,
             after,
             newest,
             limit,
@@ -96,7 +99,12 @@ impl<T: prost::Message> Walk<T> {
                     .map(|_| describe(at))
             });
         };
-        let next = if self.key.is_empty() {
+        let next = if self.only_stuck {
+            for stuck in table.stuck(self.after).take(self.wanted) {
+                self.offer((table.tickets[stuck.ticket].token, stuck.ticket));
+            }
+            None
+        } else if self.key.is_empty() {
             scan(&table.tickets, cursor, |number, ticket| {
                 let mut keys = ticket
                     .keys

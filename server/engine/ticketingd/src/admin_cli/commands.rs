@@ -49,12 +49,15 @@ pub const COMMON: &[Word] = &[
     JSON,
 ];
 const JSON: Word = Word("--json", "", "print JSON");
-const LISTING: &[Word] = &[
-    Word("--key", "KEY", "only those of this key"),
-    Word("--limit", "N", "the maximum number of lines (default 100)"),
-    Word("--all", "", "list all, without a limit"),
-    Word("--after", "N", "begin after this token or join number"),
-];
+const OF_KEY: Word = Word("--key", "KEY", "only those of this key");
+const STUCK: Word = Word(
+    "--stuck",
+    "",
+    "only stuck tickets, and how to end the first",
+);
+const LIMIT: Word = Word("--limit", "N", "the maximum number of lines (default 100)");
+const ALL: Word = Word("--all", "", "list all, without a limit");
+const AFTER: Word = Word("--after", "N", "begin after this token or join number");
 const REASON: Word = Word("--reason", "TEXT", "why, for the server's log");
 const YES: Word = Word(
     "--yes",
@@ -94,14 +97,14 @@ pub const COMMANDS: &[Command] = &[
         name: "tickets",
         about: "list tickets, sorted by token",
         required: &[],
-        optional: [LISTING, COMMON],
+        optional: [&[OF_KEY, STUCK, LIMIT, ALL, AFTER], COMMON],
         run: online::tickets,
     },
     Command {
         name: "waiters",
         about: "list waiters, sorted by join number",
         required: &[],
-        optional: [LISTING, COMMON],
+        optional: [&[OF_KEY, LIMIT, ALL, AFTER], COMMON],
         run: online::waiters,
     },
     Command {

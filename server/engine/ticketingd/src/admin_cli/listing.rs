@@ -11,6 +11,8 @@ use crate::admin::messages_gen::AppliedState;
 
 const DEFAULT_LIMIT: u64 = 100;
 const PAGE_MAX: u64 = 5000;
+pub const PREFIX_HINT: &str =
+    "nothing was found; if the client has a key prefix, put it before the key\n";
 
 pub struct Page<T> {
     pub state: Option<AppliedState>,
@@ -75,6 +77,7 @@ pub fn list<T: Listed>(
             format!("{space}],\n  \"next_after\": {after}\n}}\n")
         }
         Some(after) => format!("there are more; add --after {after} or --all\n"),
+        None if !options.key.is_empty() && count == 0 && options.after == 0 => PREFIX_HINT.into(),
         None if is_long => format!("end of the list of {count} {}\n", T::PLURAL),
         None => String::new(),
     })

@@ -30,6 +30,7 @@ pub struct Options {
     pub token: u64,
     pub limit: Option<u64>,
     pub all: bool,
+    pub stuck: bool,
     pub after: u64,
     pub yes: bool,
     pub to: Option<u32>,
@@ -89,6 +90,7 @@ impl Options {
                     "a whole number from 1 to 1,000,000",
                 )?);
             }
+            "--stuck" => self.stuck = true,
             "--all" => self.all = true,
             "--after" => self.after = token()?,
             "--yes" => self.yes = true,

@@ -32,6 +32,15 @@ pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
         Some(node) => cluster(&node.status),
         None => ("good", "The server is up and serves clients.".into()),
     };
+    if let count @ 1.. = host.core.view().table().stuck(0).count() {
+        let verb = if count == 1 {
+            "ticket is"
+        } else {
+            "tickets are"
+        };
+        level = if level == "good" { "warning" } else { level };
+        text = format!("{count} {verb} stuck. {text}");
+    }
     if let Some(took_ns) = node.and_then(|node| node.slow_sync_ns) {
         level = "warning";
         text += &format!(

@@ -120,13 +120,15 @@ impl Server<MemoryDispatcher<Socket>> {
     pub fn in_memory(settings: &Settings, log: Logger) -> Result<Self, Failure> {
         let secrets = settings.access.secrets.clone();
         let core = |_| {
-            Ok(Dispatcher::new(
+            let mut dispatcher = Dispatcher::new(
                 settings.limits,
                 secrets,
                 log.clone(),
                 system::unix_ms(),
                 clock_ns(),
-            ))
+            );
+            dispatcher.expect_long_holds(settings.long_held_keys.clone());
+            Ok(dispatcher)
         };
         // `--check` starts no node, and only tries the port for peers.
         let (server, _) = Server::start(settings, log.clone(), core)?;

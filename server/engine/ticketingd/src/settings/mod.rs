@@ -30,6 +30,7 @@ use std::sync::mpsc::{channel, Receiver, Sender};
 use ticketing_node::dispatcher::{Limits, Secret};
 use ticketing_node::logger::Level;
 use ticketing_table::constants_gen::KEEPALIVE_S_CLUSTER;
+use ticketing_table::patterns::KeyPatterns;
 
 use self::access::Access;
 use self::admin::AdminSettings;
@@ -82,6 +83,7 @@ pub struct Settings {
     pub cluster: Option<ClusterSettings>,
     pub failover_grace_ms: u64,
     pub limits: Limits,
+    pub long_held_keys: KeyPatterns,
     pub memory: Budget,
     pub logs_json: bool,
     pub log_level: Level,
@@ -94,7 +96,7 @@ impl Settings {
         let (warn, tls_warnings) = channel();
         let admin = AdminSettings::load(given, warn.clone())?;
         let cluster = ClusterSettings::load(given, warn.clone())?;
-        let status = StatusSettings::load(given)?;
+        let mut status = StatusSettings::load(given)?;
         let peer_secrets = cluster
             .as_ref()
             .map_or(Vec::new(), |cluster| cluster.secrets.clone());
@@ -103,6 +105,7 @@ impl Settings {
             _ => given.addresses("listen")?,
         };
         let data_dir = data_dir(given, &listen)?;
+        status.is_on |= data_dir.is_some();
         restarts::set_restart_grace(given, &listen, data_dir.is_none(), &mut limits);
         let memory = Budget::apply(given, data_dir.is_some(), &mut limits)?;
         let settings = Settings {
@@ -112,6 +115,7 @@ impl Settings {
             data_dir,
             failover_grace_ms: given.number("failover-grace")?,
             limits,
+            long_held_keys: given.key_patterns()?,
             memory,
             logs_json: given.number("log-format")? == 1,
             log_level: Level::ALL[given.number("log-level")? as usize],

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use ticketing_table::patterns::KeyPatterns;
+
 use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed, variable_name};
 use super::error::{wrong, Checked};
 use super::mix_ups;
@@ -292,6 +294,10 @@ impl Given {
 
     pub fn host_names(&self) -> Checked<Vec<String>> {
         self.parsed("http-host", |_, text| values::host_names(text))
+    }
+
+    pub fn key_patterns(&self) -> Checked<KeyPatterns> {
+        self.parsed("long-held-keys", |_, text| values::key_patterns(text))
     }
 
     pub fn path(&self, name: &str) -> Checked<Option<PathBuf>> {

@@ -6,10 +6,10 @@ use ticketing_node::dispatcher::Secret;
 
 use super::error::Checked;
 use super::sources::Given;
-use super::{names_data_dir, secrets, Settings};
+use super::{secrets, Settings};
 
 pub struct StatusSettings {
-    /// `/status` shows keys, so a server without `--data-dir` has it only on request.
+    /// `/status` shows keys, so a server in memory mode has it only on request.
     pub is_on: bool,
     /// The console needs a request in every mode.
     pub has_console: bool,
@@ -30,7 +30,7 @@ impl StatusSettings {
         };
         let is_asked = given.has("http-host") || given.has("http-token-file");
         Ok(StatusSettings {
-            is_on: is_asked || names_data_dir(given),
+            is_on: is_asked,
             has_console: is_asked && !super::http_listen(given)?.is_empty(),
             hosts: if given.has("http-host") {
                 given.host_names()?

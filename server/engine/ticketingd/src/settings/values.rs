@@ -3,6 +3,9 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use ticketing_table::constants_gen::KEY_BYTES_MAX;
+use ticketing_table::patterns::KeyPatterns;
+
 use super::table::Kind;
 
 const UNITS: [(u64, &[&str]); 5] = [
@@ -29,6 +32,10 @@ impl Kind {
             Kind::OneAddress => "one address as host:port or [v6]:port".into(),
             Kind::Nodes => "3 or 5 nodes as peer_host:port/client_host:port".into(),
             Kind::HostNames => "host names".into(),
+            Kind::KeyPatterns => format!(
+                "off, or keys of 1 to {KEY_BYTES_MAX} bytes with commas between them, in which * \
+                 stands for any text"
+            ),
             Kind::File => "the path of a file".into(),
             Kind::Directory => "off, or the path of a directory".into(),
             Kind::Count(low, high) => format!("a whole number from {low} to {high}"),
@@ -101,7 +108,13 @@ impl Kind {
         use Kind::*;
         matches!(
             self,
-            ClientAddresses | HttpAddresses | AdminAddresses | PeerAddresses | Nodes | HostNames
+            ClientAddresses
+                | HttpAddresses
+                | AdminAddresses
+                | PeerAddresses
+                | Nodes
+                | HostNames
+                | KeyPatterns
         )
     }
 }
@@ -135,6 +148,21 @@ pub fn host_names(text: &str) -> Option<Vec<String>> {
                 .map(str::to_ascii_lowercase)
         })
         .collect()
+}
+
+pub fn key_patterns(text: &str) -> Option<KeyPatterns> {
+    if text == "off" {
+        return Some(KeyPatterns::default());
+    }
+    let patterns = Vec::from_iter(text.split(',').map(|part| part.trim_matches(' ')));
+    let is_valid = |pattern: &&str| {
+        let has_control = pattern.bytes().any(|byte| byte.is_ascii_control());
+        (1..=KEY_BYTES_MAX).contains(&pattern.len()) && !has_control && *pattern != "off"
+    };
+    patterns
+        .iter()
+        .all(is_valid)
+        .then(|| KeyPatterns::new(&patterns))
 }
 
 fn digits(text: &str) -> Option<u64> {

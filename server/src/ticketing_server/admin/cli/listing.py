@@ -15,6 +15,7 @@ from ticketing_server.admin.cli import output, tables
 from ticketing_server.admin.cli.errors import AdminError
 
 PAGE_MAX = 5_000
+PREFIX_HINT = "nothing was found; if the client has a key prefix, put it before the key\n"
 _Item = TypeVar("_Item")
 
 
@@ -79,6 +80,8 @@ def print_list(
         return f'{space}],\n  "next_after": {after}\n}}\n'
     if part.after is not None:
         return f"there are more; add --after {part.after} or --all\n"
+    if options.key and not count and not options.after:
+        return PREFIX_HINT
     return f"end of the list of {count} {plural}\n" if is_long else ""
 
 

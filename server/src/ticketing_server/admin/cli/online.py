@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import shlex
 import stat
 import sys
 from argparse import Namespace
@@ -19,7 +20,7 @@ from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, USAGE, AdminError, NotFound
-from ticketing_server.admin.cli.listing import Page, collect, print_list
+from ticketing_server.admin.cli.listing import PREFIX_HINT, Page, collect, print_list
 from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.logger import readable
@@ -52,14 +53,33 @@ def status(options: Namespace) -> str:
 
 def tickets(options: Namespace) -> str:
     """List tickets, sorted by token."""
+    stuck: list[pb.Ticket] = []
 
     def page(after: int, limit: int) -> Page[pb.Ticket]:
-        request = pb.ListTicketsRequest(key=options.key, after=after, limit=limit)
+        request = pb.ListTicketsRequest(
+            key=options.key, after=after, limit=limit, stuck=options.stuck and not options.key
+        )
         answer = calls.list_tickets(request)
-        return Page(answer.state, list(answer.tickets), _next(answer))
+        found = list(answer.tickets)
+        if options.stuck:
+            # For one key, or if it doesn't know `stuck`, the server lists the others too.
+            found = [ticket for ticket in found if ticket.stuck]
+            stuck.extend(found[:1])
+        return Page(answer.state, found, _next(answer))
 
-    with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
-        return print_list(options, page, "tickets", tables.tickets_table, tables.ticket_json)
+    server = _target_with_timeout(options, _LISTING_TIMEOUT_S)
+    with Calls(server) as calls:
+        end = print_list(options, page, "tickets", tables.tickets_table, tables.ticket_json)
+    return end + _how_to_end(stuck[0], server) if stuck and not options.json else end
+
+
+def _how_to_end(ticket: pb.Ticket, server: Target) -> str:
+    key = readable(ticket.keys[0])
+    if key.startswith("-"):
+        # The key must not look like an option.
+        key = r"\x2d" + key[1:]
+    command = f"{server.command()} force-release {shlex.quote(key)} {ticket.token}"
+    return f"to end the first one, run this on the leader's machine:\n  {command}\n"
 
 
 def waiters(options: Namespace) -> str:
@@ -102,7 +122,7 @@ def release_prefix(options: Namespace) -> str:
     if options.json:
         listed = [tables.ticket_json(ticket) for ticket in found]
         return _done(options, state, "", dry_run=not options.yes, tickets=listed)
-    table = tables.tickets_table(found[:_TICKETS_SHOWN]) if found else ""
+    table = tables.tickets_table(found[:_TICKETS_SHOWN]) if found else PREFIX_HINT
     if len(found) > _TICKETS_SHOWN:
         table += f"and {len(found) - _TICKETS_SHOWN} more\n"
     what = f"{len(found)} ticket{'' if len(found) == 1 else 's'} under {readable(options.prefix)}"

@@ -133,7 +133,7 @@ def tickets_table(tickets: Sequence[pb.Ticket], with_limits: bool = False) -> st
     rows = (
         (
             str(ticket.token),
-            short_duration(ticket.held_ms),
+            short_duration(ticket.held_ms) + (" (stuck)" if ticket.stuck else ""),
             short_duration(ticket.left_ms),
             name(ticket.name or ticket.last_name),
             readable(ticket.peer) or "-",
@@ -158,6 +158,7 @@ def ticket_json(ticket: pb.Ticket) -> dict[str, Any]:
         "last_name": escape(ticket.last_name),
         "held_ms": ticket.held_ms,
         "left_ms": ticket.left_ms,
+        "stuck": ticket.stuck,
         **_limit_json(ticket.limit),
     }
 
@@ -208,6 +209,7 @@ def status_table(status: pb.StatusResponse) -> str:
         ("up", short_duration(status.uptime_ms)),
         ("draining", "yes" if status.draining else "no"),
         ("tickets", _tickets_text(status)),
+        ("stuck tickets", str(status.stuck_tickets)),
         ("waiters", f"{waiters} {status.waiters_detached} detached"),
         ("longest queue", str(status.longest_queue)),
         ("oldest waiter", short_duration(status.oldest_waiter_age_ms)),
@@ -297,6 +299,7 @@ def status_json(status: pb.StatusResponse) -> dict[str, Any]:
         "tickets": status.tickets,
         "held_keys": status.held_keys,
         "shared_tickets": status.shared_tickets,
+        "stuck_tickets": status.stuck_tickets,
         "table_version": status.table_version or 1,
         "waiters": {
             "attached": status.waiters_attached,

@@ -97,7 +97,9 @@ class Actions:
         row = self._host.dispatcher.key_row(key)
         if row is None or row.ticket is None:
             raise Refusal(
-                "NOT_FOUND", f"nobody holds the key {readable(key)}; {_listing_hint(key)}"
+                "NOT_FOUND",
+                f"nobody holds the key {readable(key)}, or it lacks the client's key prefix;"
+                f" {_listing_hint(key)}",
             )
         if row.holders == 1:
             held = f"is held with token {row.ticket.token}, not {token}"
@@ -134,6 +136,6 @@ def _not_leader(node_info: NodeInfo, what: str) -> str:
     if not node_info.leader:
         return f"only the leader can {what}, and there is none now; try again in a second"
     return (
-        f"only the leader can {what}, and this node is a {node_info.role}; set --address to the"
-        f" node that clients reach at {node_info.leader}"
+        f"only the leader can {what}, and this node is a {node_info.role}; do this on the"
+        f" leader's machine, which clients reach at {node_info.leader}"
     )

@@ -61,6 +61,7 @@ def status(host: Host) -> pb.StatusResponse:
         tickets=counters.tickets,
         held_keys=counters.held_keys,
         shared_tickets=counters.shared_tickets,
+        stuck_tickets=counters.stuck_tickets,
         table_version=counters.table_version,
         waiters_attached=counters.waiters_attached,
         waiters_held_back=counters.waiters_held_back,
@@ -108,6 +109,7 @@ def ticket(info: TicketInfo) -> pb.Ticket:
         held_ms=info.held_ns // _MS,
         left_ms=info.left_ns // _MS,
         limit=info.limit,
+        stuck=info.is_stuck,
     )
 
 

@@ -46,7 +46,11 @@ class AdminService:
         """Return a page of tickets, sorted by token."""
         if request.key and request.prefix:
             raise Refusal("INVALID_ARGUMENT", "give a key or a prefix, not both")
-        if request.key:
+        if request.stuck and (request.key or request.prefix):
+            raise Refusal("INVALID_ARGUMENT", "stuck can't be combined with a key or a prefix")
+        if request.stuck:
+            page = await self._page("stuck", request)
+        elif request.key:
             page = await self._page("tickets", request)
         else:
             prefix = _filter(request.prefix) or b""
@@ -114,7 +118,7 @@ class AdminService:
 
     async def _page(
         self,
-        what: Literal["tickets", "waiters"],
+        what: Literal["tickets", "stuck", "waiters"],
         request: pb.ListTicketsRequest | pb.ListWaitersRequest,
         scan: TicketScan | None = None,
     ) -> Page:

@@ -7,6 +7,7 @@ only those above it:
     state        what the table stores: `held`, `queues` and the counters
     sharing      finds a key's tickets, of which a shared key has several
     tickets      creates, changes and removes tickets
+    stuck        notes which tickets keep others out, for reports alone
     waiters      adds waiters to queues, and removes them
     grants       ends a ticket or a wait, and hands the keys on: who gets a key next
     expiry       deadlines and leadership terms

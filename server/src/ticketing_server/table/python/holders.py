@@ -140,6 +140,10 @@ class Holders:
         """Return the ticket with the lowest token."""
         return self._blocks[0][0]
 
+    def newest(self) -> Ticket:
+        """Return the ticket with the highest token."""
+        return self._blocks[-1][-1]
+
     def find(self, token: bytes) -> Ticket | None:
         """Return the ticket with this token, or None."""
         block, at = self._place(token)

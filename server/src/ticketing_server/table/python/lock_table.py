@@ -238,6 +238,7 @@ class LockTable(TimedTable):
         elif wait_ms == c.WAIT_MS_TRY:
             link.out += TIMED_OUT, request_id
             self._results[op, "timed_out"] += 1
+            self._turned_away(keys, limit, now, is_try=True)
         else:
             self._join(link, op, request_id, keys, wait_ms, lease_ms, limit, now)
         return True
@@ -300,6 +301,8 @@ class LockTable(TimedTable):
         self._replace(ticket, ends_ns, ticket.lease.began_ns, link.client)
         link.out += EXTENDED, request_id, _U32.pack((ends_ns - now) // MS)
         self._results["extend", "extended"] += 1
+        if self._suspects and ends_ns > self.lease_end(ticket):
+            self._renewed(ticket, now, link.client)
         return True
 
     def _cancel(

@@ -170,6 +170,7 @@ class PythonTable(FastTable):
             self.lease_end(ticket),
             ticket.limit,
             label_of(self, ticket),
+            self._is_stuck(ticket),
         )
 
     def _waiter_record(self, waiter: Waiter) -> WaiterRecord:

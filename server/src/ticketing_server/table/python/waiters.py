@@ -8,11 +8,11 @@ from ticketing_server.table.link import Link
 from ticketing_server.table.python.holders import Ticket
 from ticketing_server.table.python.queues import Queue, SharedWaiter, Waiter
 from ticketing_server.table.python.state import WAITERS_PER_REQUEST_ID
-from ticketing_server.table.python.tickets import TicketTable
+from ticketing_server.table.python.stuck import WatchingTable
 from ticketing_server.table.reports import WAITER_BLOCKED, WAITER_GAVE_UP, Event
 
 
-class QueueingTable(TicketTable):
+class QueueingTable(WatchingTable):
     """A lock table with waiters."""
 
     def _join(
@@ -127,6 +127,7 @@ class QueueingTable(TicketTable):
     def _give_up(self, waiter: Waiter, reason: str, now: int) -> None:
         """Call `_leave` for a waiter that got nothing, and report each obstacle in its way once."""
         self._leave(waiter)
+        self._turned_away(waiter.keys, waiter.limit, now, is_try=False)
         if self._slow_hold_ns == NEVER:
             return
         reported = set()

@@ -179,6 +179,10 @@ const HANDLERS = {
     const ticket = token ? data.holders.find((holder) => holder.token === token) : data.ticket;
     actions.confirm(actions.release(data, ticket, !shown.main.passed), show);
   },
+  releaseStuck({ token }) {
+    const row = server.stuck.find(({ ticket }) => ticket.token === token);
+    actions.confirm(actions.release(row, row.ticket, false), show);
+  },
   transfer: () => actions.confirm(actions.transfer(server), show),
   drain: () => actions.confirm(actions.drain(server), show),
 };

@@ -18,6 +18,8 @@ export function clientName(item) {
     item.connected === false && h("span", { class: "tag bad" }, "disconnected"));
 }
 
+export const stuckTag = (ticket) => ticket.stuck && h("span", { class: "tag bad" }, "stuck");
+
 // A table that becomes a list of cards on narrow screens. Columns are { title, kind }, and rows are
 // { key, cells }. The roles are written out, because browsers drop them when CSS changes the layout.
 export function table(label, columns, rows) {
@@ -47,7 +49,7 @@ export function keyTable(label, keys, isPaused) {
     key,
     cells: [
       keyLink(key),
-      ticket ? [clientName(ticket), ticket.limit !== 1 && h("span", { class: "tag shared" }, sharers(row))] : h("span", { class: "dim" }, isPaused ? "unknown: grants are paused" : "nobody"),
+      ticket ? [clientName(ticket), stuckTag(ticket), ticket.limit !== 1 && h("span", { class: "tag shared" }, sharers(row))] : h("span", { class: "dim" }, isPaused ? "unknown: grants are paused" : "nobody"),
       ticket ? duration(ticket.held_s) : NONE,
       ticket ? duration(ticket.left_s) : NONE,
       waiters ? h("span", { class: "waiting" }, count(waiters)) : h("span", { class: "dim" }, "0"),

@@ -3,7 +3,7 @@
 import { chart } from "./chart.js";
 import { h } from "./dom.js";
 import { NONE, bucket, client, count, duration, lowerBound, percentile99, plural, readable, sharing } from "./format.js";
-import { clientName, empty, facts, keyLink, keyTable, pager, sharers, table } from "./parts.js";
+import { clientName, empty, facts, keyLink, keyTable, pager, sharers, stuckTag, table } from "./parts.js";
 
 const last = (values) => values.at(-1) ?? null;
 
@@ -35,12 +35,39 @@ function ticketsNote({ knows_clients, connections, held_keys, shared_tickets }) 
   return [shared && `${shared}, `, `${plural(connections, "client")} connected`];
 }
 
+const canEnd = (server) => !server.actions_off && server.knows_clients;
+const endButton = (action, { token }) => h("button", { class: "danger", "data-do": action, "data-token": token, "aria-label": `End ticket ${token}` }, "End ticket …");
+const ACTION_COLUMN = { title: "Action", kind: "action" };
+const STUCK_COLUMNS = [
+  { title: "Key", kind: "main" },
+  { title: "Held by", kind: "who" },
+  { title: "Token", kind: "address" },
+  { title: "Held for", kind: "number" },
+];
+const STUCK_ADVICE = "If it hangs, stop its program, or end its ticket. If it is meant to hold the key for so long, add the key to --long-held-keys.";
+
+function stuckTickets(server) {
+  const { stuck, stuck_tickets: total } = server;
+  return h("section", { class: "card list" },
+    h("div", { class: "head" }, h("h2", {}, "Stuck tickets"), total > stuck.length && h("span", { class: "dim" }, `the oldest ${count(stuck.length)} of ${count(total)}`)),
+    table("Stuck tickets", [...STUCK_COLUMNS, ...(canEnd(server) ? [ACTION_COLUMN] : [])], stuck.map(({ key, ticket }) => ({
+      key: ticket.token,
+      cells: [keyLink(key), clientName(ticket), h("code", {}, ticket.token), duration(ticket.held_s), ...(canEnd(server) ? [endButton("releaseStuck", ticket)] : [])],
+    }))),
+    h("p", { class: "foot" }, `Each holder keeps others out and still renews its lease. ${STUCK_ADVICE}`,
+      server.actions_off && server.knows_clients && ` To end tickets here, ${server.actions_off}.`));
+}
+
+function headline(server) {
+  return [h("h1", { class: `health ${server.health.level}` }, server.health.text), server.stuck.length > 0 && stuckTickets(server)];
+}
+
 export function overview(server, { keys, age_s }) {
   const { history } = server;
   const queued = keys.filter((row) => row.waiters).slice(0, 8);
   const [oldest] = server.oldest_waiter ? [server.oldest_waiter] : [];
   return [
-    h("h1", { class: `health ${server.health.level}` }, server.health.text),
+    headline(server),
     h("div", { class: "figures" },
       figure("Requests", count(last(history.requests_per_s)), "per second", `${count(last(history.grants_per_s))} grants per second`,
         chart([{ values: history.requests_per_s, kind: "main" }, { values: history.grants_per_s, kind: "second" }], "Requests per second", count, history.interval_s), ["main", "second"]),
@@ -95,8 +122,8 @@ function holder(server, { key, ticket, waiters }) {
   const others = ticket.keys.filter((other) => other !== key);
   return h("section", { class: "card holder" },
     h("div", { class: "head" },
-      h("div", {}, h("h2", {}, "Held by"), h("p", { class: "value" }, clientName(ticket))),
-      !server.actions_off && server.knows_clients && h("button", { class: "danger", "data-do": "release" }, "End ticket …")),
+      h("div", {}, h("h2", {}, "Held by"), h("p", { class: "value" }, clientName(ticket), stuckTag(ticket))),
+      canEnd(server) && h("button", { class: "danger", "data-do": "release" }, "End ticket …")),
     facts([
       ["Held for", duration(ticket.held_s)],
       ["Lease left", duration(ticket.left_s)],
@@ -105,6 +132,7 @@ function holder(server, { key, ticket, waiters }) {
       ["Token", h("code", {}, ticket.token)],
       others.length && ["Held together with", others.map((other) => [keyLink(other), " "])],
     ]),
+    ticket.stuck && h("p", { class: "hint" }, `This holder keeps others out and still renews its lease. ${STUCK_ADVICE}`),
     ticket.connected === false && h("p", { class: "hint" }, `The client isn't connected. If it doesn't return, the key is free in ${duration(ticket.left_s)}.`),
     server.actions_off && server.knows_clients && h("p", { class: "hint" }, `To end tickets here, ${server.actions_off}.`));
 }
@@ -117,18 +145,16 @@ const HOLDER_COLUMNS = [
 ];
 
 function holders(server, data, passed) {
-  const canEnd = !server.actions_off && server.knows_clients;
-  const end = (ticket) => h("button", { class: "danger", "data-do": "release", "data-token": ticket.token, "aria-label": `End ticket ${ticket.token}` }, "End ticket …");
   return h("section", { class: "card list holders" },
     h("div", { class: "head" }, h("h2", {}, `Held by ${sharers(data)}`), h("span", { class: "dim" }, "oldest first")),
-    table("Holders, oldest first", [...HOLDER_COLUMNS, ...(canEnd ? [{ title: "Action", kind: "action" }] : [])], data.holders.map((ticket) => ({
+    table("Holders, oldest first", [...HOLDER_COLUMNS, ...(canEnd(server) ? [ACTION_COLUMN] : [])], data.holders.map((ticket) => ({
       key: ticket.token,
       cells: [
-        [clientName(ticket), h("span", { class: "tag shared" }, sharing(ticket))],
+        [clientName(ticket), stuckTag(ticket), h("span", { class: "tag shared" }, sharing(ticket))],
         h("code", {}, ticket.token),
         duration(ticket.held_s),
         duration(ticket.left_s),
-        ...(canEnd ? [end(ticket)] : []),
+        ...(canEnd(server) ? [endButton("release", ticket)] : []),
       ],
     }))),
     pager({ passed, shown: data.holders.length, total: data.holder_count, noun: "holders", hasMore: data.holders_after !== null, list: "holders" }),
@@ -194,7 +220,7 @@ export function cluster(server) {
   const isCluster = mode === "cluster";
   const canAct = !server.actions_off;
   return [
-    h("h1", { class: `health ${server.health.level}` }, server.health.text),
+    headline(server),
     isCluster && h("section", { class: "card list" }, h("div", { class: "head" }, h("h2", {}, "Nodes"),
       canAct && node.leader_slot === node.slot && h("button", { "data-do": "transfer" }, "Transfer leadership …")), nodes(server)),
     h("section", { class: "card" },

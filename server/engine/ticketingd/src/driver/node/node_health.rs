@@ -10,6 +10,7 @@ use ticketing_node::cluster::no_leader;
 use ticketing_node::cluster::node::ClusterNode;
 use ticketing_node::cluster::serving::DISK_FULL;
 use ticketing_node::cluster::status::leader_slot;
+use ticketing_node::dispatcher::Mode;
 use ticketing_node::logger::{Fields, Level, Logger, Value};
 use ticketing_node::storage::directory::START_EMPTY;
 use ticketing_node::storage::store::is_full;
@@ -182,6 +183,23 @@ impl NodeHealth {
             format!("the data directory is new, so {what}; if you expected data, check --data-dir");
         self.log
             .always(Level::Warning, "new_data_dir", &text, self.path_field());
+    }
+
+    /// Say how many tickets a single server has brought back. Call it once the log is applied.
+    pub fn log_restored(&self, node: &Node) {
+        // The first requests may have been applied together with the log.
+        let totals = node.serving.mode.totals();
+        let ended: u64 = totals.ended.iter().sum();
+        let tickets =
+            (node.replica().table.tickets.len() as u64 + ended).saturating_sub(totals.grants);
+        if node.settings.is_durable_alone && tickets > 0 {
+            let text =
+                "the tickets from before this start hold their keys until they are released \
+                        or their leases end";
+            let fields = [vec![("tickets", Value::plain(tickets))], self.path_field()].concat();
+            self.log
+                .always(Level::Info, "tickets_restored", text, fields);
+        }
     }
 
     /// Warn if grants are paused.
