@@ -85,7 +85,7 @@ def lag(values: str, peer: int = 2) -> Series:
 
 RETURNING = {name("ticketing_returning_clients", "b1"): ONE}
 NOBODY_LEADS = {name("ticketing_raft_is_leader", "b0"): ZERO}
-LONG_HOLD = on_all_nodes("ticketing_oldest_ticket_age_seconds", "3600+60x20")
+STUCK = "ticketing_stuck_tickets"
 CASES: dict[str, tuple[Series, dict[str, int]]] = {
     "all is well": (cluster("b") | server("c"), {}),
     "a node is down": (cluster("b", down=(2,)), {"TicketingNodeDown": 1}),
@@ -136,7 +136,17 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
         on_all_nodes("ticketing_oldest_waiter_age_seconds", "700x20"),
         {"TicketingLongWait": 1},
     ),
-    "a long hold, by default": (LONG_HOLD, {}),
+    "a long hold": (on_all_nodes("ticketing_oldest_ticket_age_seconds", "3600+60x20"), {}),
+    "a stuck ticket": (on_all_nodes(STUCK, ONE), {"TicketingKeyStuck": 1}),
+    "a stuck ticket in memory mode": (
+        server("c") | {name(STUCK, "c"): ONE},
+        {"TicketingKeyStuck": 1},
+    ),
+    "a stuck ticket has ended": (on_all_nodes(STUCK, "1x8 0x11"), {}),
+    "a node has missed the end of a stuck ticket": (
+        on_all_nodes(STUCK, ZERO) | {name(STUCK, "b2"): ONE, name("ticketing_ready", "b2"): ZERO},
+        {"TicketingNotReady": 1},
+    ),
     "a client keeps coming back": (cluster("b") | RETURNING, {"TicketingLeaderUnreachable": 1}),
     "the leader is closed to Prometheus too": (
         without("b0", cluster("b")) | RETURNING,
@@ -182,24 +192,34 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
 
 @pytest.mark.parametrize("case", CASES)
 def test_a_healthy_cluster_hides_no_alert_of_another(case: str, tmp_path: Path) -> None:
-    expect(*CASES[case], tmp_path, "alerts.yaml")
+    expect(*CASES[case], tmp_path)
 
 
-@pytest.mark.parametrize(
-    ("series", "firing"),
-    [
-        (LONG_HOLD, {"TicketingLongHold": 1}),
-        (
-            server("c") | {name("ticketing_oldest_ticket_age_seconds", "c"): "3600+60x20"},
-            {"TicketingLongHold": 1},
-        ),
-        (on_all_nodes("ticketing_oldest_ticket_age_seconds", "0+60x20"), {}),
-    ],
-)
-def test_a_long_hold_is_reported_once_switched_on(
-    series: Series, firing: dict[str, int], tmp_path: Path
-) -> None:
-    expect(series, firing, tmp_path, "alerts.yaml", "alerts-long-holds.yaml")
+STUCK_NODES: dict[str, list[str]] = {
+    "the leader is killed": ["11111-", "1", "1"],
+    "the leader returns from a snapshot": ["11111--0", "1", "1"],
+    "a single server restarts": ["11111--1"],
+}
+"""Each node's gauge, with one character per 15 s. During a `-` the node is down."""
+
+
+@pytest.mark.parametrize("case", STUCK_NODES)
+def test_the_alert_for_a_stuck_ticket_has_no_gap(case: str, tmp_path: Path) -> None:
+    series: Series = {}
+    for slot, gauge in enumerate(STUCK_NODES[case]):
+        values = " ".join(gauge.ljust(20, gauge[-1])).replace("-", "stale")
+        series[name(STUCK, f"b{slot}")] = values
+        info = name("ticketing_raft_cluster_info", f"b{slot}", 'cluster_id="b"')
+        series[info] = series[name("ticketing_ready", f"b{slot}")] = values.replace("0", "1")
+    checks = [
+        {
+            "expr": 'count by (cluster_id) (ALERTS{alertname="TicketingKeyStuck"})',
+            "eval_time": f"{15 * step}s",
+            "exp_samples": [{"labels": '{cluster_id="b"}', "value": 1}],
+        }
+        for step in range(20)
+    ]
+    evaluate(series, checks, tmp_path, step="15s")
 
 
 def life(instance: str, minutes: str) -> Series:
@@ -259,7 +279,7 @@ def test_a_cluster_that_discovery_drops_is_reported_for_an_hour(case: str, tmp_p
         for minute in range(MINUTES)
         if minute != 62
     ]
-    evaluate(series, checks, tmp_path, "alerts.yaml")
+    evaluate(series, checks, tmp_path)
 
 
 def node_for_days(instance: str, cluster_id: str, *, back_at: int = 100) -> Series:
@@ -290,10 +310,10 @@ def test_a_dead_server_is_reported_until_it_or_its_cluster_returns(tmp_path: Pat
         }
         for hour, instances in firing.items()
     ]
-    evaluate(series, checks, tmp_path, "alerts.yaml", step="1h")
+    evaluate(series, checks, tmp_path, step="1h")
 
 
-def expect(series: Series, firing: dict[str, int], tmp_path: Path, *files: str) -> None:
+def expect(series: Series, firing: dict[str, int], tmp_path: Path) -> None:
     """Check which alerts fire after ten minutes, beside a healthy cluster."""
     check = {
         "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
@@ -303,16 +323,14 @@ def expect(series: Series, firing: dict[str, int], tmp_path: Path, *files: str) 
             for alert, count in firing.items()
         ],
     }
-    evaluate(cluster("a") | series, [check], tmp_path, *files)
+    evaluate(cluster("a") | series, [check], tmp_path)
 
 
-def evaluate(
-    series: Series, checks: list[dict], tmp_path: Path, *files: str, step: str = "1m"
-) -> None:
+def evaluate(series: Series, checks: list[dict], tmp_path: Path, step: str = "1m") -> None:
     inputs = [{"series": key, "values": text} for key, text in series.items()]
     tests = [{"interval": step, "input_series": inputs, "promql_expr_test": checks}]
     path = tmp_path / "cases.json"
-    rules = [str(DEPLOY / "monitoring" / file) for file in files]
+    rules = [str(DEPLOY / "monitoring/alerts.yaml")]
     path.write_text(json.dumps({"rule_files": rules, "evaluation_interval": step, "tests": tests}))
     command = ["promtool", "test", "rules", str(path)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)

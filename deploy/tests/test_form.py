@@ -332,7 +332,8 @@ def test_the_form_accepts_the_values_that_the_server_accepts(form: Form) -> None
     lines = (DEPLOY.parent / "spec/durations.txt").read_text().splitlines()
     texts = [line.partition("\t")[2][1:-1].strip() for line in lines if "\t" in line]
     fields = [field for setting in SETTINGS if (field := deploy_page.field_of(setting))]
-    assert {setting.name for setting in SETTINGS if setting.limit} <= {f["name"] for f in fields}
+    numbers = {setting.name for setting in SETTINGS if setting.limit and not setting.several}
+    assert numbers <= {field["name"] for field in fields}
     edges = {field.get(edge, 0) for field in fields for edge in ("low", "high")}
     texts += [
         f"{edge + more}{unit}" for edge in edges for more in (-1, 0, 1) for unit in ("", "ms")
