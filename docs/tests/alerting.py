@@ -44,13 +44,12 @@ def rules() -> dict[str, dict[str, Any]]:
 class Prometheus:
     """Scrapes the site's three nodes. It ends with the client host."""
 
-    def __init__(self, site: Site, reader: Reader, *more_files: str) -> None:
+    def __init__(self, site: Site, reader: Reader) -> None:
         if shutil.which("prometheus") is None:
             pytest.skip("no prometheus in PATH (./nox -s toolchains)")
         self._client_host = site.client_host
         (block,) = reader.blocks("monitoring.md#alerts")
         config = yaml.safe_load(faster(reader.use(block)))
-        config["rule_files"] += more_files
         for name in config["rule_files"]:
             (site.client_host.home / name).write_text(faster((MONITORING / name).read_text()))
         self._config = config

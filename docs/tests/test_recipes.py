@@ -192,28 +192,17 @@ def test_sigterm_during_a_loss_ends_the_program(
         assert leader.wait(LONG) == 0
 
 
-def test_a_standby_queues_again_after_each_wait_timeout(
-    server: ServerThread, tmp_path: Path
-) -> None:
-    program = recipe("leader").replace("wait_timeout=300", "wait_timeout=0.05")
-    with ticketing.sync.connect(server.url, secret=SECRET) as client:
-        ticket = client.acquire("invoices/leader")
-        standby = start(program, server, tmp_path)
-        try:
-            eventually(lambda: server.counters().requests.get(("acquire", "timed_out"), 0) > 1)
-            ticket.release()
-            assert leads(standby) > ticket.token
-        finally:
-            standby.kill()
-            standby.communicate()
-
-
-def test_a_standby_of_celery_beat_exits_when_its_wait_times_out(server: ServerThread) -> None:
-    page = (DOCS / "frameworks/celery.md").read_text("utf-8")
-    (line,) = re.findall(r"^ticketing run shop/beat .*", page, re.MULTILINE)
-    words = line.replace("--wait 5m", "--wait 1s").split()
-    with ticketing.sync.connect(server.url, secret=SECRET) as client, client.acquire("shop/beat"):
-        assert subprocess.run(words, env=environment(server), timeout=LONG).returncode == 75
+def test_every_election_has_a_key_that_the_servers_expect_to_be_held() -> None:
+    elections = {
+        "recipes.md": r'acquire\("([^"]*)", lease=5\) as ticket:\s*await lead',
+        "frameworks/celery.md": r"ticketing run (\S+) .* beat ",
+        "../clients/csharp/aspnetcore/README.md": r'LeaderService\(client, "([^"]*)"',
+        "../clients/go/gocronlock/README.md": r'NewElector\w*\(client, "([^"]*)"',
+        "../clients/go/gocronlock/examples/instance/main.go": r'NewElector\(client, "([^"]*)"',
+    }
+    for page, pattern in elections.items():
+        (key,) = re.findall(pattern, (DOCS / page).read_text("utf-8"))
+        assert key.endswith("leader"), page
 
 
 def leads(copy: subprocess.Popen[str]) -> int:

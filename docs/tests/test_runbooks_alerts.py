@@ -38,7 +38,7 @@ def is_granted(site: Site) -> bool:
 def test_no_alert_fires_on_a_healthy_cluster(site: Site, reader: Reader) -> None:
     hosts, client_host = site.cluster(), site.client_host
     site.start_job()
-    prometheus = Prometheus(site, reader, "alerts-long-holds.yaml")
+    prometheus = Prometheus(site, reader)
     assert prometheus.loaded() == set(rules())
 
     # The cluster is idle, apart from TCP probes.

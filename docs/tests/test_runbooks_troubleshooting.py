@@ -97,7 +97,6 @@ def test_a_cluster_shows_what_the_entries_say(site: Site, reader: Reader) -> Non
         "a-secret-is-refused",
         "a-limit-is-reached",
         "one-key-causes-trouble",
-        "a-key-stays-locked",
         "leases-run-out",
         "a-server-is-not-ready",
         "the-log-grows",

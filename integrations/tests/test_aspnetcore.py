@@ -137,7 +137,7 @@ def test_only_running_work_keeps_its_key_after_the_shutdown_timeout(
             wait_for_key(client, holders=1, waiters=1)
             app.process.terminate()
             app.process.wait(PATIENCE_S)
-        assert client.inspect("reports").holder_count == holders
+        assert client.inspect("reports/leader").holder_count == holders
         found = client.inspect("reports/7")
         assert (found.holder_count, found.waiter_count) == (holders, 0)
 

@@ -7,6 +7,7 @@ docs/tests/test_recipes.py pauses a real holder.
 from __future__ import annotations
 
 import math
+import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
@@ -290,6 +291,20 @@ def test_a_mistake_is_caught(databases: Callable[[str], Database], name: str, ti
     found = faults(databases(name), DEFAULT_LEVELS[name], mistake.scenario, recipe, Counter())
     with closing(found):
         assert any(mistake.fault in fault for fault in found)
+
+
+def test_a_copy_accepts_lower_tokens_after_the_reset() -> None:
+    with closing(sqlite3.connect(":memory:")) as copy:
+        copy.execute("CREATE TABLE accounts (id BIGINT PRIMARY KEY, balance BIGINT)")
+        copy.execute("INSERT INTO accounts VALUES (1, 100)")
+        copy.execute(PAGE["column"])
+
+        def claims(token: int) -> bool:
+            return copy.execute(PAGE["claim"], {"id": 1, "token": token}).rowcount == 1
+
+        assert (claims(TOKEN), claims(TOKEN - 1)) == (True, False)
+        copy.execute(PAGE["reset"])
+        assert claims(TOKEN - 1)
 
 
 class Provider:

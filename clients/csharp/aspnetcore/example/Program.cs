@@ -10,7 +10,7 @@ app.MapPost("/reports/{id}", (int id, ITicketingClient client, CancellationToken
                            new AcquireOptions { WaitTimeout = TimeSpan.FromSeconds(30) }, aborted));
 app.Run();
 
-class Reports(ITicketingClient client, ILogger<Reports> logger) : LeaderService(client, "reports", logger)
+class Reports(ITicketingClient client, ILogger<Reports> logger) : LeaderService(client, "reports/leader", logger)
 {
     protected override async Task LeadAsync(Ticket ticket, CancellationToken token)
     {

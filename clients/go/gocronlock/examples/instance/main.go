@@ -38,7 +38,7 @@ func main() {
 			report(locker.WithTicket(ctx, "invoices", sendInvoices))
 		})
 	} else {
-		elector := gocronlock.NewElector(client, "billing", gocronlock.Options{})
+		elector := gocronlock.NewElector(client, "billing-leader", gocronlock.Options{})
 		closeLocks = elector.Close
 		scheduler, err = gocron.NewScheduler(gocron.WithDistributedElector(elector),
 			gocron.WithGlobalJobOptions(gocron.WithSingletonMode(gocron.LimitModeReschedule)))
