@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from alerting import Prometheus
 from hosts import WAIT_S, Site, eventually
 from runbooks import Reader, follows
+from ticketing_server.admin.cli.errors import REFUSED
 
 pytestmark = pytest.mark.slow
 
@@ -59,15 +62,13 @@ def test_a_hung_worker_is_reported_and_its_ticket_ended(site: Site, reader: Read
     follower = next(host for host in hosts if host is not leader)
     state, *_, command = reader.run(list_stuck, follower).splitlines()
     assert f", leader {leader.name}:" in state
-    assert f"the leader's machine, which clients reach at {leader.name}:" in follower.run(
-        command, 1
-    )
+    refusal = follower.run(command, REFUSED)
+    assert f"the leader's machine, which clients reach at {leader.name}:" in refusal
     _, _, row, _, command = reader.run(list_stuck, leader).splitlines()
     assert all(it in row for it in ("(stuck)", " worker-2;", " shop/payments"))
     assert not paid.exists()
     leader.run(command)
     eventually(paid.exists, "the other workers pay again")
     prometheus.expect_end("TicketingKeyStuck")
-    assert sum(host.log.count(" key_stuck ") for host in hosts) == leader.log.count(
-        " key_stuck keys=shop/payments "
-    )
+    log = "".join(host.log for host in hosts)
+    assert set(re.findall(r" key_stuck keys=(\S+)", log)) == {"shop/payments"}

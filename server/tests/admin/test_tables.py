@@ -130,6 +130,7 @@ def test_the_status_of_a_member() -> None:
         "up             2h03m\n"
         "draining       no\n"
         "tickets        2 of 4 keys\n"
+        "stuck tickets  0\n"
         "waiters        1 attached, 1 held back, 0 detached\n"
         "longest queue  2\n"
         "oldest waiter  1m03s\n"
@@ -160,6 +161,7 @@ def test_json_uses_numbers_except_for_64_bit_ids() -> None:
         "last_name": "",
         "held_ms": 90_061_000,
         "left_ms": 3_723_000,
+        "stuck": False,
         "limit": 1,
         "shared": False,
     }

@@ -301,8 +301,8 @@ class LockTable(TimedTable):
         self._replace(ticket, ends_ns, ticket.lease.began_ns, link.client)
         link.out += EXTENDED, request_id, _U32.pack((ends_ns - now) // MS)
         self._results["extend", "extended"] += 1
-        if self._suspects and ends_ns > self.lease_end(ticket):
-            self._renewed(ticket, now, link.client)
+        if self._suspects:
+            self._extended(ticket, ends_ns, link.client, now)
         return True
 
     def _cancel(

@@ -107,8 +107,10 @@ class WatchingTable(TicketTable):
         if is_try or now - suspect.first_ns >= GIVE_UPS_APART_NS:
             suspect.is_overdue = True
 
-    def _renewed(self, ticket: Ticket, now: int, client: bytes) -> None:
-        """Note that `client` has made a lease longer, and report the ticket if it is overdue."""
+    def _extended(self, ticket: Ticket, ends_ns: int, client: bytes, now: int) -> None:
+        """Report an overdue ticket, given as it was before, if `client` has renewed it."""
+        if ends_ns <= self.lease_end(ticket):
+            return
         if (suspect := self._suspects.get(ticket.token)) is not None:
             suspect.is_renewed = True
             is_due = suspect.reported_ns is None or now - suspect.reported_ns >= _REPORT_EVERY_NS
