@@ -66,12 +66,13 @@ def test_release_takes_the_key_as_inspect_does(server: ServerThread, key: str, t
 
 
 def test_inspect_mentions_a_key_prefix_only_if_it_finds_nobody(server: ServerThread) -> None:
-    finish(server.url, "acquire", "shop/k")
+    reference = finish(server.url, "acquire", "shop/k").stdout.strip()
     done = finish(server.url, "inspect", "k")
     assert (done.returncode, done.stdout) == (0, "'k' has 0 holders and 0 waiters\n")
     assert "has a key prefix" in done.stderr
     assert finish(server.url, "inspect", "shop/k").stderr == ""
     assert finish(server.url, "inspect", "k", "--json").stderr == ""
+    assert finish(server.url, "release", reference).returncode == 0
 
 
 def test_release_with_another_key_frees_nothing(server: ServerThread) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from importlib.util import find_spec
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.protocol.limits import Limits
@@ -210,7 +210,8 @@ def _within_cap(given: Given, settings: Settings, cap: Cap) -> Settings:
         return settings
     flags = " and ".join(f"--{name} to {limit}" for name, limit in lowered.items())
     warning = f"{cap.source} allows only {show_size(cap.size)}, so the server lowers {flags}"
-    limits = replace(settings.limits, **{DERIVED[name]: limit for name, limit in lowered.items()})
+    changes: dict[str, Any] = {DERIVED[name]: limit for name, limit in lowered.items()}
+    limits = replace(settings.limits, **changes)
     return replace(settings, limits=limits, warnings=(*settings.warnings, warning))
 
 

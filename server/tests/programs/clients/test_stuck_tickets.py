@@ -85,6 +85,19 @@ def test_the_setting_replaces_the_default_and_survives_a_reload(
             assert gauge(server, "stuck_tickets") == stuck
 
 
+@pytest.mark.parametrize("end", [Server.kill, Server.terminate])
+def test_a_ticket_is_still_stuck_after_a_restart(program: list[str], tmp_path: Path, end) -> None:
+    tokens = write_old_tickets(tmp_path, b"leader", b"job")
+    with durable(program, tmp_path) as server:
+        keep_others_out(server, tokens).close()
+        end(server)
+    with durable(program, tmp_path) as server:
+        server.logs(" tickets_restored tickets=2 ")
+        assert gauge(server, "stuck_tickets") == 1
+        assert server.terminate() == 0
+        assert not server.logged(" key_stuck ")
+
+
 def test_a_standby_is_not_the_oldest_waiter(program: list[str], mode: dict[str, str]) -> None:
     with Server(program, **mode) as server, PlainClient(server.address, version=5) as client:
         client.execute([acquire(1, b"leader"), acquire(2, b"leader")])
