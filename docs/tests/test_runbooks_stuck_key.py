@@ -34,9 +34,11 @@ with ticketing.sync.connect(key_prefix="shop/") as client:
 @follows(ENTRY, "monitoring.md#stuck-tickets")
 def test_a_hung_worker_is_reported_and_its_ticket_ended(site: Site, reader: Reader) -> None:
     hosts, client_host = site.cluster(), site.client_host
-    list_stuck, list_key = reader.blocks(ENTRY)
+    (list_stuck,) = reader.blocks(ENTRY)
+    (listed,) = re.findall(r"`TICKETING_LONG_HELD_KEYS=(.*?)`", reader.sections[ENTRY])
     for host in hosts:
-        reader.run(list_key, host)
+        host.set(long_held_keys=f"{listed},shop/beat")
+        host.run("systemctl restart ticketing")
         host.wait_until_ready()
     paid = client_host.home / "paid"
     for number in range(4):

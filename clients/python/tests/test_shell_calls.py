@@ -65,13 +65,22 @@ def test_release_takes_the_key_as_inspect_does(server: ServerThread, key: str, t
     assert_empty(server)
 
 
-def test_inspect_mentions_a_key_prefix_only_if_it_finds_nobody(server: ServerThread) -> None:
+def test_inspect_mentions_a_key_prefix_at_a_terminal_if_it_finds_nobody(
+    server: ServerThread,
+) -> None:
+    def said_at_terminal(*words: str) -> bytes:
+        reader, terminal = os.openpty()
+        with open(reader, "rb") as screen, open(terminal, "wb", buffering=0) as errors:
+            command, variables = [*COMMAND, "inspect", *words], environment(server.url)
+            subprocess.run(command, env=variables, stderr=errors, timeout=2 * LONG, check=True)
+            errors.write(b"\n")
+            return screen.readline().strip()
+
     reference = finish(server.url, "acquire", "shop/k").stdout.strip()
+    assert b"has a key prefix" in said_at_terminal("k")
+    assert said_at_terminal("shop/k") == said_at_terminal("k", "--json") == b""
     done = finish(server.url, "inspect", "k")
-    assert (done.returncode, done.stdout) == (0, "'k' has 0 holders and 0 waiters\n")
-    assert "has a key prefix" in done.stderr
-    assert finish(server.url, "inspect", "shop/k").stderr == ""
-    assert finish(server.url, "inspect", "k", "--json").stderr == ""
+    assert (done.stdout, done.stderr) == ("'k' has 0 holders and 0 waiters\n", "")
     assert finish(server.url, "release", reference).returncode == 0
 
 

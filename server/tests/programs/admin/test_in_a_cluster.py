@@ -106,7 +106,8 @@ def test_followers_list_applied_state_and_refer_other_calls_to_the_leader(
         words = ("force-release", "orders/42", token)
         assert tool.refusal(REFUSED, *words, *at(follower)) == (
             "only the leader can end tickets, and this node is a follower; do this on the"
-            f" leader's machine, which clients reach at {cluster.addresses[leader]}"
+            f" leader's machine, which clients reach at {cluster.addresses[leader]}, or set"
+            " --address to that node"
         )
         released = tool.from_json(*words, *at(cluster.nodes[leader]))["released"]
         assert released["token"] == token

@@ -86,7 +86,8 @@ def test_lists_page_filter_and_line_up(tool: Tool, server: Server) -> None:
 def test_finding_nothing_mentions_the_key_prefix(tool: Tool, server: Server, words: str) -> None:
     with ticketing.sync.connect(server.url, key_prefix="shop/") as client, client.acquire("k"):
         assert "has a key prefix" in tool.output(*words.split(), "k", *at(server))
-        assert "key prefix" not in tool.output("tickets", "--key", "shop/k", *at(server))
+        for more in ([], ["--stuck"]):
+            assert "key prefix" not in tool.output("tickets", "--key", "shop/k", *more, *at(server))
 
 
 def test_a_limit_over_a_page_is_fetched_page_by_page(

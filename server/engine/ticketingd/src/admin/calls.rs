@@ -421,7 +421,7 @@ fn expect_leader(state: &pb::AppliedState, what: &str) -> Result<(), Refusal> {
             }
             leader => format!(
                 "only the leader can {what}, and this node is a {role}; do this on the leader's \
-                 machine, which clients reach at {leader}"
+                 machine, which clients reach at {leader}, or set --address to that node"
             ),
         }),
     )

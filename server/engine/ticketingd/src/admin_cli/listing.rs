@@ -77,7 +77,9 @@ pub fn list<T: Listed>(
             format!("{space}],\n  \"next_after\": {after}\n}}\n")
         }
         Some(after) => format!("there are more; add --after {after} or --all\n"),
-        None if !options.key.is_empty() && count == 0 && options.after == 0 => PREFIX_HINT.into(),
+        None if !options.key.is_empty() && count == 0 && options.after == 0 && !options.stuck => {
+            PREFIX_HINT.into()
+        }
         None if is_long => format!("end of the list of {count} {}\n", T::PLURAL),
         None => String::new(),
     })

@@ -80,7 +80,7 @@ def print_list(
         return f'{space}],\n  "next_after": {after}\n}}\n'
     if part.after is not None:
         return f"there are more; add --after {part.after} or --all\n"
-    if options.key and not count and not options.after:
+    if options.key and not (count or options.after or options.stuck):
         return PREFIX_HINT
     return f"end of the list of {count} {plural}\n" if is_long else ""
 

@@ -79,7 +79,8 @@ def _how_to_end(ticket: pb.Ticket, server: Target) -> str:
         # The key must not look like an option.
         key = r"\x2d" + key[1:]
     command = f"{server.command()} force-release {shlex.quote(key)} {ticket.token}"
-    return f"to end the first one, run this on the leader's machine:\n  {command}\n"
+    where = "on the leader's machine, or with the leader's --address"
+    return f"to end the first one, run this {where}:\n  {command}\n"
 
 
 def waiters(options: Namespace) -> str:

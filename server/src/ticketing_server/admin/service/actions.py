@@ -137,5 +137,6 @@ def _not_leader(node_info: NodeInfo, what: str) -> str:
         return f"only the leader can {what}, and there is none now; try again in a second"
     return (
         f"only the leader can {what}, and this node is a {node_info.role}; do this on the"
-        f" leader's machine, which clients reach at {node_info.leader}"
+        f" leader's machine, which clients reach at {node_info.leader}, or set --address to"
+        " that node"
     )
