@@ -26,7 +26,8 @@ MINIMUMS = {
     "c++": "16",
 }
 _VERSION_FLAGS = {"go": "version", "javac": "-version", "cc": "-dumpversion", "c++": "-dumpversion"}
-_VERSION = re.compile(r"\d+(\.\d+)*")
+_VERSION = re.compile(r"(?<!\[)\d+(\.\d+)*")
+"""The first number that isn't a colour's code, which Debian's Maven prints even into a pipe."""
 _ANSWER_S = 300
 
 

@@ -44,7 +44,7 @@ def run(*words, cwd=ROOT, **variables):
         ("node", "echo v18.20.4", "node 26 or newer is needed (found 18.20.4)"),
         ("go", "echo go version go1.27 linux/amd64", ""),
         ("javac", "echo javac 1.8.0_392 >&2", "javac 25 or newer is needed (found 1.8.0)"),
-        ("mvn", "echo Apache Maven 3.8.7", "mvn 3.10 or newer is needed (found 3.8.7)"),
+        ("mvn", r"printf '\033[1mMaven 3.8.7'", "mvn 3.10 or newer is needed (found 3.8.7)"),
     ],
 )
 def test_a_tool_that_is_too_old_fails_the_check_of_ci(program, answer, reason, tmp_path):
