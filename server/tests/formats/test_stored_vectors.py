@@ -185,6 +185,7 @@ def test_image(name: str, table_type: type[Table]) -> None:
             max(it["lease_end"], stored["lease_floor"]),
             it.get("limit", 1),
             b"",
+            False,
         )
     states = {0: "detached", stored["term"]: "attached"}
     assert [waiter for step in table.scan_waiters(100) for waiter in step] == [
