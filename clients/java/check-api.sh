@@ -10,7 +10,7 @@ if ! grep -qsF "$PWD/$old/" "$old/target/jars"; then
     rm -rf "$old"
     mkdir -p target/released
     cp -R "$released/clients/java" "$old"
-    # japicmp stays behind, because the jars with dependencies of 0.27.0 and 1.1.0 are not available.
+    # japicmp stays behind, because the jar with dependencies of its latest release is not available.
     mvn -B -q org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy -DoutputDirectory="$old" \
         -Dartifact=com.github.siom79.japicmp:japicmp:0.23.1:jar:jar-with-dependencies
     ./build-jars.sh "$old"
