@@ -138,7 +138,9 @@ class SqliteSession(Session):
     def __init__(self, folder: Path, level: str) -> None:
         journal, locking = level.split()
         path = folder / f"{journal}.db"
-        super().__init__(sqlite3.connect(path, 0, isolation_level=None, check_same_thread=False))
+        super().__init__(
+            sqlite3.connect(path, timeout=0, isolation_level=None, check_same_thread=False)
+        )
         self.begin = f"BEGIN {locking}"
         self.run(f"PRAGMA journal_mode = {journal}")
         self.run("PRAGMA synchronous = OFF")
