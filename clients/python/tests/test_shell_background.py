@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import signal
 import sys
@@ -16,6 +17,7 @@ import ticketing.sync
 from shell import (
     CTRL_C,
     CTRL_Z,
+    PYTHON,
     TICKETING,
     Run,
     Screen,
@@ -37,8 +39,10 @@ NOTICE = "background processes"
 STEP = "sh -c 'trap \"\" TERM; echo $$; exec cat <&3 >/dev/null 2>&1'"
 WITHOUT_SUBREAPER = (
     "from ticketing._cli import descendants, main;"
-    " descendants._set_process_option = lambda *_: False; exit(main.main())"
+    " descendants._set_process_option = descendants._has_own_proc = lambda *_: False;"
+    " exit(main.main())"
 )
+ELSEWHERE = f"{PYTHON} -c '{WITHOUT_SUBREAPER}'"
 
 
 @contextmanager
@@ -78,6 +82,68 @@ def test_other_systems_wait_for_the_commands_group(
     assert server.counters().tickets == 0
 
 
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("wrapper", ["su -s /bin/sh nobody -c", "runuser -s /bin/sh nobody -c"])
+def test_a_step_below_su_keeps_the_key(server: ServerThread, wrapper: str, is_lost: bool) -> None:
+    job = f"exec 3<&0 4<&0 5<&0 6<&0 7<&0 8<&0 9<&0; {STEP} &"
+    script = f"PATH=$PATH:/usr/sbin; {wrapper} {shlex.quote(job)}"
+    with running(server.url, "k", "--kill-after", "100ms", script=script) as run:
+        step = int(run.read_line())
+        wait_for_notice(run)
+        assert (server.counters().tickets, is_alive(step)) == (1, True)
+        if is_lost:
+            take_away(run, server)
+            assert run.process.wait(LONG) == 76
+            assert not is_alive(step)
+        else:
+            assert run.end() == (0, "")
+
+
+@pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+def test_a_daemon_below_su_releases_at_once(server: ServerThread) -> None:
+    script = f"su -s /bin/sh nobody -c {shlex.quote(f'exec 3<&0; setsid {STEP} &')}"
+    with running(server.url, "k", script=script) as run:
+        daemon = int(run.read_line())
+        assert run.process.wait(LONG) == 0
+        assert is_alive(daemon)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("code", [0, 3])
+def test_a_sighup_that_the_command_outlives_is_forgotten(server: ServerThread, code: int) -> None:
+    reload = "trap 'echo reloaded; got=1' HUP; echo ready; until [ $got ]; do sleep 0.05; done"
+    script = f"exec 3<&0; {reload}; sleep 3; {STEP} & setsid {STEP} & exit {code}"
+    with running(server.url, "k", "--kill-after", "100ms", script=script) as run:
+        assert run.read_line() == "ready"
+        run.process.send_signal(signal.SIGHUP)
+        assert run.read_line() == "reloaded"
+        both = [int(run.read_line()), int(run.read_line())]
+        while (line := run.read_line(run.process.stderr)) == "Hangup":  # Said of `sleep`.
+            pass
+        assert NOTICE in line
+        assert all(map(is_alive, both))
+        assert run.end() == (code, "")
+
+
+@pytest.mark.parametrize("trap", ["trap '' HUP;", ""])
+def test_a_run_that_ends_a_step_after_sighup_fails(server: ServerThread, trap: str) -> None:
+    script = f"exec 3<&0; trap 'exit 0' HUP; ({trap} exec {STEP}) & wait"
+    with running(server.url, "k", "--kill-after", "100ms", script=script) as run:
+        step = int(run.read_line())
+        run.process.send_signal(signal.SIGHUP)
+        assert run.process.wait(LONG) == -signal.SIGHUP
+        assert not is_alive(step)
+        assert "after SIGHUP" in run.end()[1]
+
+
+def test_a_lone_command_chooses_its_code_after_sighup(server: ServerThread) -> None:
+    with running(server.url, "k", script="trap 'exit 0' HUP; echo ready; read never") as run:
+        assert run.read_line() == "ready"
+        run.process.send_signal(signal.SIGHUP)
+        assert run.process.wait(LONG) == 0
+
+
 @pytest.mark.parametrize(("options", "wrapper"), [(["-o"], ""), (["--close"], ""), ([], "setsid")])
 def test_close_and_a_daemon_release_at_once(
     server: ServerThread, options: list[str], wrapper: str
@@ -101,7 +167,7 @@ def send(number: int) -> Callable[[Run, ServerThread], None]:
     return lambda run, _: run.process.send_signal(number)
 
 
-def take_away(_: Run, server: ServerThread) -> None:
+def take_away(_: Run | None, server: ServerThread) -> None:
     with ticketing.sync.connect(server.url) as client:
         (holder,) = client.inspect("k").holders
     revoke(server, "k", holder.token)
@@ -145,12 +211,14 @@ def test_the_step_is_ended_if_the_lease_can_not_be_renewed() -> None:
 
 
 @contextmanager
-def typed(server: ServerThread, folder: Path, line: str, step: str) -> Iterator[tuple[Screen, int]]:
+def typed(
+    server: ServerThread, folder: Path, line: str, step: str, program: str = TICKETING
+) -> Iterator[tuple[Screen, int]]:
     """Type a line whose `{}` is a run that leaves a step behind, and wait for the notice."""
     (folder / "step").write_text(step)
     (folder / "job").write_text("sh step & echo up $!")
     with closing(open_bash(server.url)) as screen:
-        run = f"{TICKETING} run k --kill-after 100ms -- sh job"
+        run = f"{program} run k --kill-after 100ms -- sh job"
         screen.type(f"cd {folder}; {line.format(run)}\n")
         pid = started(screen)
         try:
@@ -161,7 +229,39 @@ def typed(server: ServerThread, folder: Path, line: str, step: str) -> Iterator[
                 os.kill(pid, signal.SIGKILL)
 
 
-# The command has the terminal from its start, except in the last line.
+@pytest.mark.slow
+def test_other_systems_wait_for_the_descriptor_at_a_terminal(
+    server: ServerThread, tmp_path: Path
+) -> None:
+    with typed(server, tmp_path, "{}; echo code $?", "exec sleep 600", ELSEWHERE) as (screen, step):
+        assert server.counters().tickets == 1
+        os.kill(step, signal.SIGKILL)
+        screen.expect("code 0")
+        assert_empty(server)
+
+
+@pytest.mark.slow
+def test_other_systems_leave_the_key_to_an_orphan_that_they_can_not_end(tmp_path: Path) -> None:
+    with ServerThread() as own, typed(own, tmp_path, "{}", "exec sleep 600", ELSEWHERE) as both:
+        screen, _ = both
+        screen.type(CTRL_C)  # A script's background step ignores it.
+        screen.expect("can't be killed")
+        assert own.counters().tickets == 1
+
+
+def test_other_systems_end_the_job_and_spare_its_caller(
+    server: ServerThread, tmp_path: Path
+) -> None:
+    (tmp_path / "job").write_text("sleep 600 & echo up $!; wait")
+    (tmp_path / "script").write_text(f"{ELSEWHERE} run k -- sh job; echo code $?")
+    with closing(open_bash(server.url)) as screen:
+        screen.type(f"cd {tmp_path}; sh script\n")
+        step = started(screen)
+        take_away(None, server)
+        screen.expect("code 76")
+        assert not is_alive(step)
+
+
 LINES = ["{}", "bash -c '{}; echo went on'", "bash -c '{} </dev/null; echo went on'"]
 
 
