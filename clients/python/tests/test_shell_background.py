@@ -179,6 +179,7 @@ def take_away(_: Run | None, server: ServerThread) -> None:
         pytest.param(send(signal.SIGTERM), -signal.SIGTERM, id="term"),
         pytest.param(send(signal.SIGINT), -signal.SIGINT, id="int"),
         pytest.param(send(signal.SIGKILL), -signal.SIGKILL, id="kill"),
+        pytest.param(send(signal.SIGUSR1), -signal.SIGUSR1, id="usr1"),
         pytest.param(take_away, 76, id="lost"),
     ],
 )
