@@ -42,6 +42,7 @@ WITHOUT_SUBREAPER = (
     " descendants._set_process_option = descendants._has_own_proc = lambda *_: False;"
     " exit(main.main())"
 )
+WITHOUT_PROC = WITHOUT_SUBREAPER.replace("descendants._set_process_option = ", "")
 ELSEWHERE = f"{PYTHON} -c '{WITHOUT_SUBREAPER}'"
 
 
@@ -126,6 +127,18 @@ def test_a_sighup_that_the_command_outlives_is_forgotten(server: ServerThread, c
         assert run.end() == (code, "")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1])
+def test_a_run_fails_if_a_reload_has_killed_an_orphan(server: ServerThread, number: int) -> None:
+    script = f"exec 3<&0; trap 'sleep 3; exit 0' {number:d}; ({STEP} &); echo 0; read never"
+    with running(server.url, "k", script=script) as run:
+        step = max(int(run.read_line()), int(run.read_line()))
+        run.process.send_signal(number)
+        assert run.process.wait(LONG) == -number
+        assert not is_alive(step)
+        assert "has killed a background process" in run.end()[1]
+
+
 @pytest.mark.parametrize("trap", ["trap '' HUP;", ""])
 def test_a_run_that_ends_a_step_after_sighup_fails(server: ServerThread, trap: str) -> None:
     script = f"exec 3<&0; trap 'exit 0' HUP; ({trap} exec {STEP}) & wait"
@@ -195,6 +208,18 @@ def test_a_run_that_is_cut_short_ends_the_step_and_fails_but_spares_a_daemon(
         assert (is_alive(step), is_alive(daemon)) == (False, True)
 
 
+def test_a_lost_ticket_kills_the_step_without_proc(
+    server: ServerThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(shell, "COMMAND", (sys.executable, "-c", WITHOUT_PROC))
+    script = f"exec 3<&0; {STEP} & wait"
+    with running(server.url, "k", "--kill-after", "100ms", script=script) as run:
+        step = int(run.read_line())
+        take_away(run, server)
+        assert run.process.wait(LONG) == 76
+        assert not is_alive(step)
+
+
 @pytest.mark.slow
 def test_at_most_ends_the_step(server: ServerThread) -> None:
     with left_behind(server.url, "--at-most", str(2 * UNIT)) as (run, step):
@@ -261,6 +286,46 @@ def test_other_systems_end_the_job_and_spare_its_caller(
         take_away(None, server)
         screen.expect("code 76")
         assert not is_alive(step)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGUSR1])
+def test_a_run_fails_if_a_signal_to_the_group_kills_the_step(
+    server: ServerThread, tmp_path: Path, number: int
+) -> None:
+    program = "import signal; signal.signal(signal.SIGINT, signal.SIG_DFL); signal.pause()"
+    with typed(server, tmp_path, "{}", f"exec {PYTHON} -c '{program}'") as (screen, step):
+        os.killpg(os.getpgid(step), number)
+        screen.expect("prompt> ")
+        screen.type("echo code $?\n")
+        assert screen.expect(r"code \d+\r") == f"code {128 + number}\r"
+
+
+def test_a_signal_to_the_group_reaches_a_command_that_has_left_it(
+    server: ServerThread, tmp_path: Path
+) -> None:
+    program = "import os, signal; os.setpgid(0, 0); print('up', os.getpid()); signal.pause()"
+    (tmp_path / "job.py").write_text(program)
+    with closing(open_bash(server.url)) as screen:
+        screen.type(f"{TICKETING} run k -- {PYTHON} {tmp_path}/job.py &\n")
+        started(screen)
+        screen.type("kill -USR1 %1; wait $!; echo code $?\n")
+        screen.expect(f"code {128 + signal.SIGUSR1}")
+
+
+def test_the_caller_gets_the_terminal_back_from_a_killed_shell(
+    server: ServerThread, tmp_path: Path
+) -> None:
+    (tmp_path / "rc").write_text("PS1='up $$\\n'")
+    run = f"{TICKETING} run k --kill-after 100ms -- bash --rcfile rc"
+    (tmp_path / "script").write_text(f"{run}; echo code $?; read a; echo 1$a")
+    with closing(open_bash(server.url)) as screen:
+        screen.type(f"cd {tmp_path}; sh script\n")
+        started(screen)
+        take_away(None, server)
+        screen.expect("code 76")
+        screen.type("one\n")
+        screen.expect("1one")
 
 
 LINES = ["{}", "bash -c '{}; echo went on'", "bash -c '{} </dev/null; echo went on'"]
