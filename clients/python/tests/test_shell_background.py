@@ -120,23 +120,20 @@ def test_a_sighup_that_the_command_outlives_is_forgotten(server: ServerThread, c
         run.process.send_signal(signal.SIGHUP)
         assert run.read_line() == "reloaded"
         both = [int(run.read_line()), int(run.read_line())]
-        while (line := run.read_line(run.process.stderr)) == "Hangup":  # Said of `sleep`.
-            pass
-        assert NOTICE in line
+        assert NOTICE in run.read_line(run.process.stderr)
         assert all(map(is_alive, both))
         assert run.end() == (code, "")
 
 
-@pytest.mark.slow
+@pytest.mark.parametrize("start", [f"{STEP} &", f"({STEP} &);"], ids=["child", "orphan"])
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGUSR1])
-def test_a_run_fails_if_a_reload_has_killed_an_orphan(server: ServerThread, number: int) -> None:
-    script = f"exec 3<&0; trap 'sleep 3; exit 0' {number:d}; ({STEP} &); echo 0; read never"
-    with running(server.url, "k", script=script) as run:
-        step = max(int(run.read_line()), int(run.read_line()))
+def test_a_reload_reaches_only_the_command(server: ServerThread, number: int, start: str) -> None:
+    reload = f"trap 'got=1' {number:d}; {start} until [ $got ]; do sleep 0.05; done"
+    with running(server.url, "k", script=f"exec 3<&0; {reload}; echo reloaded; read end") as run:
+        step = int(run.read_line())
         run.process.send_signal(number)
-        assert run.process.wait(LONG) == -number
-        assert not is_alive(step)
-        assert "has killed a background process" in run.end()[1]
+        assert run.read_line() == "reloaded"
+        assert is_alive(step)
 
 
 @pytest.mark.parametrize("trap", ["trap '' HUP;", ""])
