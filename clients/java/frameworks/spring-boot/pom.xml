@@ -83,7 +83,7 @@
       <scope>provided</scope>
     </dependency>
     <dependency>
-      <!-- Without it, the compiler warns about the annotations of Boot's health classes. -->
+      <!-- Jackson 2 and 3 both read these annotations, and the JVM ignores them if they are missing. -->
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
       <scope>provided</scope>

@@ -2,8 +2,10 @@ package io.github.ticketingproject;
 
 import static io.github.ticketingproject.TestServer.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.junit.jupiter.params.provider.Arguments.arguments;
 
 import io.github.ticketingproject.boot.TicketingAutoConfiguration;
+import io.github.ticketingproject.boot.TicketingProperties;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -12,9 +14,12 @@ import java.util.Map;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.Arguments;
+import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.ConfigDataApplicationContextInitializer;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 
 /** Tests that a property is used or refused, and that other programs' variables do no harm. */
@@ -152,6 +157,83 @@ class SpringPropertiesTest {
         assertThat(run(variables, "--ticketing.key-prefix=own/"))
                 .containsPattern("the reference is \\d+:own%2Fk")
                 .doesNotContain("TICKETING_KEY_PREFIX");
+    }
+
+    /** Returns values as a properties file has them, and how their errors go on after the name. */
+    static List<Arguments> misleadingPrefixes() {
+        String quotes = "must not be in quotes (got %s)";
+        String space = "must not begin or end with white space (got \"%s\")";
+        return List.of(
+                arguments("\"live/\"", quotes.formatted("\"live/\"")),
+                arguments("'live/'", quotes.formatted("'live/'")),
+                arguments("\"\"", quotes.formatted("\"\"")),
+                arguments("live/ ", space.formatted("live/ ")),
+                arguments("\"live/\" ", space.formatted("\"live/\" ")),
+                arguments("\\ live/", space.formatted(" live/")),
+                arguments("\\ ", space.formatted(" ")),
+                arguments("live/\t", space.formatted("live/\\u0009")),
+                arguments("live/\\n", space.formatted("live/\\u000a")),
+                arguments("live/\\u00a0", space.formatted("live/\\u00a0")));
+    }
+
+    @ParameterizedTest
+    @MethodSource("misleadingPrefixes")
+    void aPrefixWithQuotesOrWhiteSpaceAroundItStopsTheStartup(String value, String error)
+            throws Exception {
+        withFile("ticketing.key-prefix=" + value)
+                .run(context ->
+                        assertThat(context)
+                                .getFailure()
+                                .rootCause()
+                                .hasMessageStartingWith("ticketing.key-prefix " + error)
+                                .hasMessageContaining("stop all instances"));
+    }
+
+    static List<Arguments> plainPrefixes() {
+        return List.of(
+                arguments("", ""),
+                arguments("  live/", "live%2F"), // The file's format drops these spaces.
+                arguments("my shop/", "my%20shop%2F"),
+                arguments("o'neil's/", "o%27neil%27s%2F"));
+    }
+
+    @ParameterizedTest
+    @MethodSource("plainPrefixes")
+    void anyOtherPrefixIsUsed(String value, String encoded) throws Exception {
+        withFile("ticketing.key-prefix=" + value)
+                .run(context ->
+                        assertThat(context.getBean(TicketingClient.class).acquire("p").handOver())
+                                .endsWith(":" + encoded + "p"));
+    }
+
+    /** Docker's --env-file keeps the quotes. */
+    @Test
+    void aQuotedPrefixVariableIsRefusedByItsName() throws Exception {
+        var variables =
+                Map.of(
+                        "TICKETING_URL",
+                        TestServer.shared().url(),
+                        "TICKETING_KEY_PREFIX",
+                        "\"live/\"");
+        assertThat(run(variables))
+                .contains("(TICKETING_KEY_PREFIX) must not be in quotes (got \"live/\")")
+                .doesNotContain("the reference is");
+    }
+
+    @Test
+    void anApplicationsOwnClientMayHaveAnyPrefix() {
+        runner.run(context -> {
+            ClientBuilder builder = context.getBean(TicketingProperties.class).builder();
+            try (TicketingClient client = builder.keyPrefix("'live/' ").build()) {
+                assertThat(client.acquire("k").handOver()).endsWith(":%27live%2F%27%20k");
+            }
+        });
+    }
+
+    private ApplicationContextRunner withFile(String line) throws Exception {
+        Path file = Files.writeString(folder.resolve("application.properties"), line + "\n");
+        return runner.withPropertyValues("spring.config.location=" + file.toUri())
+                .withInitializer(new ConfigDataApplicationContextInitializer());
     }
 
     private TestServer serverWithSecret(String secret) throws Exception {

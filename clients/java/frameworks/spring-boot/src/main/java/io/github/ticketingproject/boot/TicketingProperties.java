@@ -1,5 +1,6 @@
 package io.github.ticketingproject.boot;
 
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import io.github.ticketingproject.ClientBuilder;
 import io.github.ticketingproject.TicketingClient;
 import java.lang.System.Logger.Level;
@@ -39,7 +40,7 @@ import org.springframework.core.env.Environment;
 @ConfigurationProperties("ticketing")
 public record TicketingProperties(
         String url,
-        String secret,
+        @JsonIgnore String secret,
         String name,
         String keyPrefix,
         Duration lease,
@@ -72,7 +73,7 @@ public record TicketingProperties(
         text("url", url).ifPresent(builder::url);
         ownSecret().ifPresent(builder::secret);
         text("name", name).ifPresent(builder::name);
-        resolved("key-prefix", keyPrefix).ifPresent(builder::keyPrefix);
+        resolved("key-prefix", keyPrefix).map(KeyPrefix::checked).ifPresent(builder::keyPrefix);
         Optional.ofNullable(lease).ifPresent(builder::lease);
         Optional.ofNullable(waitTimeout).ifPresent(builder::waitTimeout);
         Optional.ofNullable(autoExtend).ifPresent(builder::autoExtend);
