@@ -1,4 +1,5 @@
 /* Handles cancellation, timeouts and closing the client. */
+#include "../errors.h"
 #include "core.h"
 
 #include <stdio.h>
@@ -73,6 +74,17 @@ static ticketing_error with_cause(const struct tk_core *core, ticketing_error wh
 }
 
 /*
+ * Whether a healthy server has the request in its queue (REQ-ERROR-QUEUED). A server counts the wait
+ * from the request's latest copy, so its timeout may not be due yet.
+ */
+static bool is_queued(const struct tk_core *core, const struct tk_request *request, int64_t now_ns)
+{
+    int64_t due_ns = request->queued_ns + ((int64_t)request->wait_ms + TICKETING_CLIENT_PROMPT_REPLY_MS) * TK_NS_PER_MS;
+    return !request->ticket && now_ns < due_ns && tk_is_ready(core) &&
+           tk_silence_is_answering(&core->link.silence, request->queued_ns, now_ns);
+}
+
+/*
  * Times out an acquire request whose deadline has passed. While connected, the client waits
  * slightly longer, so that the server can report the timeout first.
  */
@@ -86,8 +98,11 @@ static bool time_out_if_overdue(struct tk_core *core, struct tk_request *request
               (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
                                 .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
               request->keys);
-    ticketing_error error =
-        with_cause(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", tk_wait_timeout_error(request).text));
+    ticketing_error error = tk_wait_timeout_error(request);
+    if (is_queued(core, request, now_ns))
+        tk_mark_ended_by_server(&error);
+    else
+        error = with_cause(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", error.text));
     tk_abort_request(core, request, &error, now_ns);
     return true;
 }

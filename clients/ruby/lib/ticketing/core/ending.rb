@@ -136,9 +136,23 @@ module Ticketing
       return false if now_ns < request.timeout_at_ns + (overrun_ms * NS_PER_MS)
 
       notify(:timed_out, keys: request.shown_keys, waited: (now_ns - request.called_ns) / NS_PER_S.to_f)
-      text = "#{wait_ended(request)}: no server answered (#{why_unanswered})"
-      abort_request(request, TimeoutError.new(text, origin: @round_failure&.origin), now_ns)
+      abort_request(request, timeout_error(request, now_ns), now_ns)
       true
+    end
+
+    def timeout_error(request, now_ns)
+      return TimeoutError.from_server(wait_ended(request)) if queued?(request, now_ns)
+
+      text = "#{wait_ended(request)}: no server answered (#{why_unanswered})"
+      TimeoutError.new(text, origin: @round_failure&.origin)
+    end
+
+    # Whether a healthy server has the request in its queue (REQ-ERROR-QUEUED). A server counts the
+    # wait from the request's latest copy, so its timeout may not be due yet.
+    def queued?(request, now_ns)
+      return false if request.ticket || !@link.answering?(request.queued_ns, now_ns)
+
+      now_ns < request.queued_ns + ((request.wait_ms + CLIENT_PROMPT_REPLY_MS) * NS_PER_MS)
     end
 
     def overrun_end_ns(request)
