@@ -1,5 +1,7 @@
 """Tests that the search of every interleaving can fail, and says why."""
 
+import subprocess
+import sys
 from dataclasses import replace
 from itertools import count
 
@@ -12,7 +14,6 @@ from ticketing_server.raft.progress import Progress
 from ticketing_server.raft.state import NodeState
 from ticketing_sim.bugs import LIST, SEARCH, find, load_bugs
 from ticketing_sim.search import fields
-from ticketing_sim.search.__main__ import main
 from ticketing_sim.search.checks import Committed, Elected, Terms, View, violations
 from ticketing_sim.search.explore import Search
 from ticketing_sim.search.models import SMALL
@@ -33,7 +34,13 @@ def test_a_search_that_is_cut_short_fails():
     assert (result.has_passed, str(result)) == (False, "ran out of time after 1,000 states")
     result = Search(ONE_TERM).run(states_max=50)
     assert (result.has_passed, str(result)) == (False, "ran out of memory after 51 states")
-    assert main(["--model=lease", "--states=50"]) == 1
+
+
+def test_the_command_runs_its_searches_in_workers():
+    command = [sys.executable, "-m", "ticketing_sim.search", "--model=lease", "--states=50"]
+    done = subprocess.run(command, cwd=LIST.parents[1], capture_output=True, text=True, timeout=120)
+    assert done.stdout.startswith("FAILED lease: ran out of memory after 51 states"), done.stderr
+    assert done.returncode == 1
 
 
 def test_a_bug_is_missed_if_its_search_runs_out_of_cpu_time(monkeypatch):

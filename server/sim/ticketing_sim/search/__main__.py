@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import gc
 import sys
-import time
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
 from ticketing_sim import bugs
-from ticketing_sim.search.explore import SECONDS_MAX, STATES_MAX, Search
+from ticketing_sim.search.explore import SECONDS_MAX, STATES_MAX, search_and_print
 from ticketing_sim.search.models import LARGE, MODELS, SMALL
 
 _WORKERS = 2
@@ -37,19 +35,11 @@ def main(arguments: list[str]) -> int:
             parser.error("--states and --seconds work without --bugs and --bug")
         return bugs.find_all("1/1", chosen.bug, bugs.SEARCH)
     names = chosen.model or (LARGE if chosen.large else SMALL)
+    search = partial(search_and_print, chosen.states, chosen.seconds)
     # A worker that the kernel kills for lack of memory raises an error here.
     with ProcessPoolExecutor(_WORKERS) as workers:
-        passed = list(workers.map(partial(_search, chosen.states, chosen.seconds), names))
+        passed = list(workers.map(search, names))
     return not all(passed)
-
-
-def _search(states_max: int, seconds_max: float, name: str) -> bool:
-    gc.collect()
-    began = time.process_time()
-    result = Search(MODELS[name]).run(states_max, seconds_max)
-    verdict, seconds = "ok" if result.has_passed else "FAILED", time.process_time() - began
-    print(f"{verdict} {name}: {result} ({seconds:.0f} s)", *result.trace, sep="\n  ", flush=True)
-    return result.has_passed
 
 
 if __name__ == "__main__":

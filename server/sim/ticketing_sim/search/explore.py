@@ -12,7 +12,7 @@ from functools import cache
 from ticketing_sim.search import words
 from ticketing_sim.search.checks import Fact, View, violations
 from ticketing_sim.search.host import start
-from ticketing_sim.search.models import Event, Kind, Model
+from ticketing_sim.search.models import MODELS, Event, Kind, Model
 from ticketing_sim.search.moves import Move, Moves, Node, Packet
 
 STATES_MAX = 10_000_000
@@ -149,3 +149,13 @@ def _told(state: State, step: Step) -> str:
     if isinstance(step, Packet):
         return words.of_loss(step.arrivals[0])
     return words.of_move(state[0][step.event.node - 1].host.view, step)
+
+
+def search_and_print(states_max: int, seconds_max: float, name: str) -> bool:
+    """Search the model with this name, print the result, and return whether it passed."""
+    gc.collect()
+    began = time.process_time()
+    result = Search(MODELS[name]).run(states_max, seconds_max)
+    verdict, seconds = "ok" if result.has_passed else "FAILED", time.process_time() - began
+    print(f"{verdict} {name}: {result} ({seconds:.0f} s)", *result.trace, sep="\n  ", flush=True)
+    return result.has_passed
