@@ -1,12 +1,25 @@
 #include "standard_error.h"
 
+#include "descriptors.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+static struct tk_identity at_start;
+
+/* The priority puts this before the program's static constructors, which may open files. */
+__attribute__((constructor(101))) static void remember_standard_error(void)
+{
+    int callers_errno = errno; /* C promises that it is 0 at the start of main(). */
+    at_start = tk_identify(STDERR_FILENO);
+    errno = callers_errno;
+}
 
 static bool is_sigpipe_pending(void)
 {
@@ -14,11 +27,24 @@ static bool is_sigpipe_pending(void)
     return sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE) == 1;
 }
 
+/* A log is opened only for writing, or for appending. */
+static bool looks_like_data(mode_t type, int flags)
+{
+    return S_ISSOCK(type) || (S_ISREG(type) && (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND));
+}
+
 /*
- * A daemon may close its standard error, and a client's socket then gets that number. The library's
- * descriptors are closed on exec, unlike one that was inherited or set with dup2().
+ * A daemon may close its standard error, and the next file or socket then gets that number. The
+ * library's descriptors are closed on exec, unlike one that was inherited or set with dup2().
  */
-static bool has_standard_error(void) { return fcntl(STDERR_FILENO, F_GETFD) == 0; }
+static bool has_standard_error(void)
+{
+    struct stat status;
+    if (fcntl(STDERR_FILENO, F_GETFD) != 0 || fstat(STDERR_FILENO, &status) != 0)
+        return false;
+    bool is_inherited = (uint64_t)status.st_dev == at_start.device && (uint64_t)status.st_ino == at_start.inode;
+    return is_inherited || !looks_like_data(status.st_mode, fcntl(STDERR_FILENO, F_GETFL));
+}
 
 /* Only sockets have a flag against SIGPIPE, so this blocks the signal, and takes it if the write raises it. */
 void tk_write_to_standard_error(const char *text)

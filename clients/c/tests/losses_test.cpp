@@ -3,6 +3,9 @@
 
 #include <algorithm>
 #include <csignal>
+#include <filesystem>
+#include <fstream>
+#include <sys/socket.h>
 #include <unistd.h>
 
 static Ticket lost_ticket(Client &client)
@@ -104,4 +107,76 @@ TEST(a_daemon_without_standard_error_keeps_the_loss_out_of_its_connection)
         ticket.reset();
         CHECK(status_of([&] { client.ping(); }) == TICKETING_OK);
     });
+}
+
+// Frees a lost ticket in a child, after `open_next` has opened what takes the place of its standard error.
+static void lose_in_a_daemon(const std::function<int()> &open_next)
+{
+    const std::string url = shared().url();
+    in_a_child([&] {
+        Client client(url);
+        Ticket ticket = lost_ticket(client);
+        close(STDERR_FILENO);
+        CHECK(open_next() == STDERR_FILENO);
+    });
+}
+
+static std::string file_after_a_loss(const std::string &content, const char *mode)
+{
+    Folder folder;
+    std::ofstream(folder / "file") << content;
+    lose_in_a_daemon([&] { return fileno(std::fopen((folder / "file").c_str(), mode)); });
+    std::ifstream file(folder / "file");
+    return {std::istreambuf_iterator<char>(file), {}};
+}
+
+TEST(a_daemon_keeps_the_loss_out_of_its_data_file)
+{
+    CHECK(file_after_a_loss("balance=100", "r+") == "balance=100");
+    CHECK(file_after_a_loss("", "w+").empty());
+}
+
+TEST(a_daemon_keeps_the_loss_out_of_its_own_socket)
+{
+    int ends[2];
+    char received;
+    CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
+    lose_in_a_daemon([&] { return dup(ends[0]); });
+    close(ends[0]);
+    CHECK(read(ends[1], &received, 1) == 0);
+    close(ends[1]);
+}
+
+TEST(a_reopened_log_gets_the_loss)
+{
+    for (const char *mode : {"w", "a", "a+"})
+        CHECK(is_one_loss(file_after_a_loss("", mode)));
+}
+
+// Test runners capture standard error in a temporary file that is open for reading too, and systemd in a socket.
+TEST(any_standard_error_that_the_program_was_started_with_gets_the_loss)
+{
+    const std::string program = std::filesystem::read_symlink("/proc/self/exe");
+    int ends[2];
+    std::FILE *file = std::tmpfile();
+    CHECK(file && socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0);
+    for (int standard_error : {fileno(file), ends[0]})
+        in_a_child([&] {
+            dup2(standard_error, STDERR_FILENO);
+            execl(program.c_str(), program.c_str(), "free_a_lost_ticket", nullptr);
+        });
+    std::rewind(file);
+    close(ends[0]);
+    for (int written : {fileno(file), ends[1]}) {
+        char text[1000] = {};
+        CHECK(read(written, text, sizeof text - 1) > 0 && is_one_loss(text));
+    }
+    std::fclose(file);
+    close(ends[1]);
+}
+
+TEST_IN("programs that tests start", free_a_lost_ticket)
+{
+    Client client(shared().url(), shared().patient_options());
+    lost_ticket(client);
 }
