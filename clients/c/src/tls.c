@@ -48,6 +48,7 @@ void tk_tls_free(struct tk_tls *tls) { (void)tls; }
 
 #else
 
+#include "openssl_lifetime.h"
 #include "pem.h"
 
 #include <arpa/inet.h>
@@ -172,6 +173,10 @@ bool tk_tls_reload(struct tk_tls_context *context, ticketing_error *error)
 ticketing_status tk_tls_context_new(const ticketing_options *options, struct tk_tls_context **made,
                                     ticketing_error *error)
 {
+    if (tk_has_openssl_shut_down()) {
+        *error = tk_error(TICKETING_CLOSED, TK_OPENSSL_HAS_SHUT_DOWN);
+        return error->status;
+    }
     struct tk_tls_context *context = *made = tk_allocate(sizeof *context);
     const char *name = options->tls_server_name;
     context->socket = socket_method();
@@ -190,9 +195,11 @@ void tk_tls_context_free(struct tk_tls_context *context)
 {
     if (context == NULL)
         return;
-    SSL_CTX_free(context->context);
-    BIO_meth_free(context->socket);
-    X509_STORE_free(context->trusted);
+    if (!tk_has_openssl_shut_down()) {
+        SSL_CTX_free(context->context);
+        BIO_meth_free(context->socket);
+        X509_STORE_free(context->trusted);
+    }
     free(context->ca.path);
     free(context->cert.path);
     free(context->key.path);
@@ -300,7 +307,8 @@ int tk_tls_write(struct tk_tls *tls, const uint8_t *data, size_t size, bool *wan
 
 void tk_tls_free(struct tk_tls *tls)
 {
-    SSL_free(tls->ssl);
+    if (!tk_has_openssl_shut_down())
+        SSL_free(tls->ssl);
     free(tls);
 }
 

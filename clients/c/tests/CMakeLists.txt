@@ -42,6 +42,13 @@ target_link_libraries(plugin PRIVATE ticketing)
 add_executable(plugin_host plugin_host.c)
 target_link_libraries(plugin_host PRIVATE ${CMAKE_DL_LIBS})
 
+add_executable(exiting_worker exiting_worker.c)
+add_library(worker_plugin MODULE exiting_worker.c)
+foreach(worker exiting_worker worker_plugin)
+  target_link_libraries(${worker} PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
+  target_compile_definitions(${worker} PRIVATE _GNU_SOURCE)
+endforeach()
+
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ../README.md)
 file(READ ../README.md readme)
 string(REGEX MATCH "```cpp\n([^`]*try_acquire[^`]*)```" block "${readme}")
@@ -50,13 +57,15 @@ file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
 string(REGEX MATCH thread thread_sanitizer "${TICKETING_SANITIZE}")
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
                            sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp
-                           renewal_test.cpp keeper_test.cpp losses_test.cpp)
+                           renewal_test.cpp keeper_test.cpp exit_test.cpp losses_test.cpp)
 target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
-add_dependencies(server_test event_loop plugin plugin_host)
+add_dependencies(server_test event_loop plugin plugin_host exiting_worker worker_plugin)
 target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>"
                                                PLUGIN="$<TARGET_FILE:plugin>" PLUGIN_HOST="$<TARGET_FILE:plugin_host>"
+                                               EXITING_WORKER="$<TARGET_FILE:exiting_worker>"
+                                               WORKER_PLUGIN="$<TARGET_FILE:worker_plugin>"
                                                IS_SHARED=$<BOOL:${BUILD_SHARED_LIBS}>
                                                HAS_THREAD_SANITIZER=$<BOOL:${thread_sanitizer}>
                                                LAUNCHER="${PROJECT_SOURCE_DIR}/../test-server.sh")
@@ -68,3 +77,4 @@ foreach(group server_test host_test cancel_test network_test settings_test shari
 endforeach()
 add_test(NAME slow COMMAND server_test slow)
 add_test(NAME slow_keeper_test COMMAND server_test keeper_test.cpp)
+add_test(NAME slow_exit_test COMMAND server_test exit_test.cpp)

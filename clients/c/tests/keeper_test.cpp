@@ -1,104 +1,16 @@
-// REQ-PASSIVE-FIXED: tests the renewal thread with signals, hooks, forks, exits and plug-ins. The slow set runs
+// REQ-PASSIVE-FIXED: tests the renewal thread with signals, hooks, forks and plug-ins. The slow set runs
 // these tests under ThreadSanitizer too.
 #include "resolver.hpp"
 #include "server.hpp"
+#include "stuck_look_up.hpp"
 #include "tls.hpp"
 
 #include <atomic>
 #include <csignal>
-#include <dlfcn.h>
 #include <thread>
 #include <unistd.h>
 
 using std::this_thread::sleep_for;
-
-// Makes the thread's next look-up wait, and returns once it has begun.
-class StuckLookUp
-{
-  public:
-    explicit StuckLookUp(Client &client)
-    {
-        while_resolving = [this](const std::string &) {
-            is_stuck_ = true;
-            eventually("the name server answers", [this] { return may_answer_.load(); });
-        };
-        drop_connection(client);
-        eventually("the thread is in the resolver", [this] { return is_stuck_.load(); });
-    }
-
-    void answer() { may_answer_ = true; }
-
-  private:
-    std::atomic<bool> is_stuck_{false}, may_answer_{false};
-};
-
-// An exit handler runs after the library's only if it is older, so the tests of exits come before any renewed ticket.
-
-TEST(an_exit_handler_finds_the_thread_idle_and_can_still_release)
-{
-    static Client *client;
-    static Ticket *ticket;
-    static Server server;
-    in_a_child([] {
-        std::atexit([] {
-            drop_connection(*client);
-            eventually("the connection ends", [] { return server.count("connections") == 0; });
-            sleep_for(10 * unit());
-            CHECK(server.count("connections") == 0);
-            _exit(ticketing_release(ticket->get(), nullptr));
-        });
-        client = new Client(server.url(), server.patient_options());
-        ticket = new Ticket(client->acquire("k", renewed_lease(1h)));
-        std::exit(1);
-    });
-    server.expect_empty();
-}
-
-TEST(a_look_up_that_ends_during_the_exit_is_left_to_the_program)
-{
-    static Client *client;
-    static Ticket *ticket;
-    static StuckLookUp *look_up;
-    static Server server;
-    in_a_child([] {
-        std::atexit([] {
-            int descriptors = resources().first;
-            look_up->answer();
-            sleep_for(10 * unit());
-            CHECK(resources().first == descriptors);
-            _exit(ticketing_release(ticket->get(), nullptr));
-        });
-        addresses = {"127.0.0.1"};
-        client = new Client("ticketing://nodes.test:" + server.port(), server.patient_options());
-        ticket = new Ticket(client->acquire("k", renewed_lease(1h)));
-        look_up = new StuckLookUp(*client);
-        std::exit(1);
-    });
-    server.expect_empty();
-}
-
-// Each child exits at another point of its thread's reconnect, after which OpenSSL shuts down.
-TEST(a_program_exits_while_the_thread_reconnects_over_tls)
-{
-    const std::string url = tls().server->url();
-    const ticketing::Options options = tls().options();
-    auto shut_down_openssl = reinterpret_cast<void (*)()>(dlsym(RTLD_DEFAULT, "OPENSSL_cleanup"));
-    CHECK(shut_down_openssl);
-    for (int round = 0; round < 30; round++) {
-        in_a_child([&] {
-            std::atexit([] {
-                sleep_for(50ms);
-                _exit(0);
-            });
-            std::atexit(shut_down_openssl);
-            Client client(url, options);
-            Ticket ticket = client.acquire("exit" + std::to_string(round), renewed_lease(short_lease()));
-            drop_connection(client);
-            sleep_for(round * 5ms);
-            std::exit(1);
-        });
-    }
-}
 
 // REQ-FORK-TICKETS. The forks fall on different points of the thread's reconnects.
 TEST(parent_and_children_renew_their_own_tickets_over_tls)

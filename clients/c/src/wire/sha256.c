@@ -1,46 +1,17 @@
-/* SHA-256 and HMAC (FIPS 180-4 and 198-1) for builds without OpenSSL. */
+/*
+ * SHA-256 and HMAC (FIPS 180-4 and 198-1). They come from OpenSSL, unless the build has none, or the
+ * client reconnects while OpenSSL may shut down.
+ */
 #include "wire.h"
+
+#include "../openssl_lifetime.h"
 
 #include <string.h>
 
 #ifdef TICKETING_WITH_OPENSSL
-
-#include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
-
-/*
- * OpenSSL would shut down in an exit handler of its own. The program's older handlers and static
- * destructors run after that one, and would crash if they used the client.
- */
-void tk_start_crypto(void)
-{
-#ifdef OPENSSL_INIT_NO_ATEXIT
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
 #endif
-}
-
-void tk_free_thread_crypto(void) { OPENSSL_thread_stop(); }
-
-void tk_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
-{
-    EVP_Digest(data, size, digest, NULL, EVP_sha256(), NULL);
-}
-
-void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
-{
-    /*
-     * OpenSSL treats a NULL key as "reuse the previous key", so pass an empty string for an empty
-     * key.
-     */
-    HMAC(EVP_sha256(), key_size ? key : "", (int)key_size, data, size, digest, NULL);
-}
-
-#else
-
-void tk_start_crypto(void) {}
-
-void tk_free_thread_crypto(void) {}
 
 /* FIPS 180-4, section 4.2.2: the fractional parts of the cube roots of the first 64 primes. */
 static const uint32_t round_constants[64] = {
@@ -58,7 +29,7 @@ static uint32_t rotate_right(uint32_t word, unsigned bits) { return word >> bits
 
 static void expand(const uint8_t *block, uint32_t words[64])
 {
-    for (int i = 0; i < 16; i++)
+    for (size_t i = 0; i < 16; i++)
         words[i] = (uint32_t)block[4 * i] << 24 | (uint32_t)block[4 * i + 1] << 16 | (uint32_t)block[4 * i + 2] << 8 |
                    block[4 * i + 3];
     for (int i = 16; i < 64; i++) {
@@ -127,7 +98,7 @@ static void end(struct sha256 *sha, uint8_t digest[TK_SHA256_BYTES])
         digest[i] = (uint8_t)(sha->state[i / 4] >> (24 - 8 * (i % 4)));
 }
 
-void tk_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
+static void own_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
 {
     struct sha256 sha = beginning;
     add(&sha, data, size);
@@ -146,11 +117,11 @@ static void hash_with_padded_key(const uint8_t *key, uint8_t pad, const void *da
     end(&sha, digest);
 }
 
-void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
+static void own_hmac(const void *key, size_t key_size, const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
 {
     uint8_t block[BLOCK_BYTES] = {0};
     if (key_size > sizeof block)
-        tk_sha256(key, key_size, block);
+        own_sha256(key, key_size, block);
     else if (key_size > 0)
         memcpy(block, key, key_size);
     hash_with_padded_key(block, 0x36, data, size, digest);
@@ -159,4 +130,25 @@ void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t s
     hash_with_padded_key(block, 0x5c, inner, sizeof inner, digest);
 }
 
+void tk_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
+{
+#ifdef TICKETING_WITH_OPENSSL
+    if (!tk_may_openssl_shut_down()) {
+        EVP_Digest(data, size, digest, NULL, EVP_sha256(), NULL);
+        return;
+    }
 #endif
+    own_sha256(data, size, digest);
+}
+
+void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
+{
+#ifdef TICKETING_WITH_OPENSSL
+    if (!tk_may_openssl_shut_down()) {
+        /* OpenSSL treats a NULL key as "reuse the previous key", so an empty key must be an empty string. */
+        HMAC(EVP_sha256(), key_size ? key : "", (int)key_size, data, size, digest, NULL);
+        return;
+    }
+#endif
+    own_hmac(key, key_size, data, size, digest);
+}

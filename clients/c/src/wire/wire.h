@@ -97,14 +97,7 @@ const char *tk_wire_error_name(uint8_t code);
 ticketing_status tk_wire_error_status(uint8_t code);
 bool tk_wire_error_closes(uint8_t code);
 
-/* Call this before anything else uses OpenSSL. */
-void tk_start_crypto(void);
-/* Frees what OpenSSL keeps for the calling thread, which may still use OpenSSL afterwards. */
-void tk_free_thread_crypto(void);
-/*
- * Hash functions for inputs of up to a few hundred bytes. They use OpenSSL if it was enabled at
- * build time.
- */
+/* Hash functions for inputs of up to a few hundred bytes. */
 void tk_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES]);
 void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES]);
 

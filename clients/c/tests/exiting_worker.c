@@ -1,0 +1,89 @@
+/*
+ * A worker that still holds a lock when its pool joins it at exit, or when plugin_host.c unloads it. The pool's
+ * handler is registered before main(), as the destructor of a static C++ object is.
+ *
+ * The variable WORKER has the lease in milliseconds, and any of these words. Its value is also the key.
+ *   openssl     the program starts OpenSSL before it creates the client
+ *   reconnects  the connection ends during the exit
+ *   loses       the worker expects to be told of a loss at once, instead of keeping its lock
+ */
+#include "check.h"
+
+#include <dlfcn.h>
+#include <poll.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <ticketing.h>
+
+__attribute__((visibility("default"))) void use_a_lock(bool closes);
+
+/* C++ registers static destructors with these. Under ThreadSanitizer, dlclose() would miss a handler of atexit(). */
+extern void *__dso_handle;
+int __cxa_atexit(void (*handler)(void *), void *data, void *library);
+
+static pthread_t worker;
+static sem_t has_begun, is_joining;
+static bool has_succeeded;
+
+static bool has_word(const char *word) { return strstr(getenv("WORKER"), word) != NULL; }
+
+static bool learns_of_loss(ticketing_client *client, ticketing_ticket *ticket)
+{
+    ticketing_client *new_client;
+    ticketing_ticket *new_ticket;
+    return ticketing_ticket_check(ticket, NULL) == TICKETING_LOST &&
+           ticketing_acquire(client, "next job", NULL, &new_ticket, NULL) == TICKETING_CLOSED &&
+           ticketing_connect(NULL, NULL, &new_client, NULL) == TICKETING_CLOSED;
+}
+
+static bool outlasts_lease(ticketing_ticket *ticket)
+{
+    poll(NULL, 0, (int)ticketing_ticket_lease_ms(ticket) * 6 / 5);
+    return ticketing_release(ticket, NULL) == TICKETING_OK;
+}
+
+static void *work(void *)
+{
+    ticketing_client *client;
+    ticketing_ticket *ticket;
+    ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS;
+    options.lease_ms = atoi(getenv("WORKER"));
+    CHECK(ticketing_connect(NULL, NULL, &client, NULL) == TICKETING_OK);
+    CHECK(ticketing_acquire(client, getenv("WORKER"), &options, &ticket, NULL) == TICKETING_OK);
+    int connection = ticketing_descriptor(client);
+    sem_post(&has_begun);
+    sem_wait(&is_joining);
+    if (has_word("reconnects"))
+        shutdown(connection, SHUT_RDWR);
+    has_succeeded = has_word("loses") ? learns_of_loss(client, ticket) : outlasts_lease(ticket);
+    ticketing_ticket_free(ticket);
+    ticketing_client_free(client);
+    return NULL;
+}
+
+static void join_worker(void *)
+{
+    sem_post(&is_joining);
+    pthread_join(worker, NULL);
+    if (!has_succeeded)
+        _Exit(1);
+}
+
+__attribute__((constructor)) static void make_pool(void)
+{
+    sem_init(&has_begun, 0, 0);
+    sem_init(&is_joining, 0, 0);
+    __cxa_atexit(join_worker, NULL, &__dso_handle);
+}
+
+void use_a_lock(bool)
+{
+    if (has_word("openssl"))
+        CHECK(((int (*)(uint64_t, const void *))dlsym(RTLD_DEFAULT, "OPENSSL_init_ssl"))(0, NULL) == 1);
+    CHECK(pthread_create(&worker, NULL, work, NULL) == 0);
+    sem_wait(&has_begun);
+}
+
+int main(void) { use_a_lock(true); }
