@@ -2,37 +2,44 @@ using System;
 using System.ComponentModel;
 using System.Diagnostics;
 using System.Security.Cryptography.X509Certificates;
+using Ticketing.Driver;
 
 namespace Ticketing
 {
     /// <summary>Client settings. The client takes a copy when it is created.</summary>
-    /// <remarks>System.Text.Json and Json.NET read the secret, but don't write it.</remarks>
+    /// <remarks>Serialisers and loggers can't write the secret, because its properties return a placeholder.</remarks>
     public sealed class ClientOptions
     {
-#if !NET
-        /// <summary>Makes System.Text.Json refuse to write the options, because it can't write a delegate. The build
-        /// for .NET Standard lacks the attribute that hides the secret from it.</summary>
-        [EditorBrowsable(EditorBrowsableState.Never)]
-        [System.Runtime.Serialization.IgnoreDataMember]
-        public Action WouldRevealSecret { get; } = () => { };
-#endif
+        private string? secret;
+        private byte[]? secretBytes;
 
         /// <summary>The secret that clients and servers share, up to 1,024 bytes. Never put it in the
         /// URL.</summary>
         /// <remarks>Default: the environment variable <c>TICKETING_SECRET</c>, or else the first secret in the
         /// file that <c>TICKETING_SECRET_FILE</c> names, or else an empty secret. That file is read again
         /// for each new connection.</remarks>
+        /// <value>A placeholder for the secret, unless the secret is null or empty. To copy the secret, assign the
+        /// placeholder to this property of other options.</value>
 #if NET
         [System.Text.Json.Serialization.JsonConverter(typeof(Json.SecretJsonConverter))]
 #endif
-        public string? Secret { get; set; }
+        public string? Secret
+        {
+            get => secret;
+            set => secret = Placeholders.Hide(value);
+        }
 
         /// <summary>The shared secret as raw bytes, for binary secrets. Set either this or <see
         /// cref="Secret"/>, but not both.</summary>
+        /// <value>A placeholder, as for <see cref="Secret"/>.</value>
 #if NET
         [System.Text.Json.Serialization.JsonConverter(typeof(Json.SecretBytesJsonConverter))]
 #endif
-        public byte[]? SecretBytes { get; set; }
+        public byte[]? SecretBytes
+        {
+            get => secretBytes;
+            set => secretBytes = Placeholders.Hide(value);
+        }
 
         /// <summary>The name that identifies this client in the server logs and in <see
         /// cref="Holder.Name"/>.</summary>

@@ -1,6 +1,5 @@
 using System;
-using System.Reflection;
-using System.Runtime.Versioning;
+using System.Linq;
 using System.Text;
 using System.Text.Json;
 using Xunit;
@@ -8,7 +7,7 @@ using NewtonsoftJson = Newtonsoft.Json.JsonConvert;
 
 namespace Ticketing.Tests
 {
-    /// <summary>Tests that serialisers read the options' secret, but don't write it.</summary>
+    /// <summary>Tests that the options' secret can be set and copied, but that serialisers and loggers can't write it.</summary>
     public class SecrecyTests
     {
         private const string Secret = "hunter2-hunter2";
@@ -19,17 +18,8 @@ namespace Ticketing.Tests
 
         private readonly ClientOptions options = new ClientOptions { Name = "web", Secret = Secret, SecretBytes = Bytes };
 
-        private static bool IsStandardBuild =>
-            typeof(ClientOptions).Assembly.GetCustomAttribute<TargetFrameworkAttribute>()!.FrameworkName.Contains("Standard");
-
         [Fact]
-        public void SystemTextJsonWritesNoSecret()
-        {
-            if (IsStandardBuild)
-                Assert.Throws<NotSupportedException>(() => JsonSerializer.Serialize(options));
-            else
-                ExpectNoSecret(JsonSerializer.Serialize(options));
-        }
+        public void SystemTextJsonWritesNoSecret() => ExpectNoSecret(JsonSerializer.Serialize(options));
 
         [Fact]
         public void NewtonsoftWritesNoSecret() => ExpectNoSecret(NewtonsoftJson.SerializeObject(options));
@@ -40,14 +30,59 @@ namespace Ticketing.Tests
             var first = JsonSerializer.Deserialize<ClientOptions>(Json);
             var second = NewtonsoftJson.DeserializeObject<ClientOptions>(Json);
             foreach (var read in new[] { first, second })
-            {
-                Assert.Equal(Secret, read!.Secret);
-                Assert.Equal(Bytes, read.SecretBytes!);
-            }
+                ExpectBothSecrets(read!);
+        }
+
+        [Fact]
+        public void NoPropertyReturnsTheSecret()
+        {
+            var values = typeof(ClientOptions).GetProperties().Select(property => property.GetValue(options));
+            var shown = string.Join(" ", values.Select(value => value is byte[] bytes ? Encoding.ASCII.GetString(bytes) : value));
+            Assert.Contains("web", shown);
+            Assert.DoesNotContain(Secret, shown);
+        }
+
+        [Fact]
+        public void ACopyOfTheOptionsKeepsTheSecret()
+        {
+            var copy = CopyOfCollectableOptions();
+            GC.Collect();
+            ExpectBothSecrets(copy);
+        }
+
+        [Fact]
+        public void AProgramCanTellWhetherASecretIsSetOrHasChanged()
+        {
+            Assert.Null(new ClientOptions().Secret);
+            Assert.Equal("", new ClientOptions { Secret = "" }.Secret);
+            Assert.Empty(new ClientOptions { SecretBytes = Array.Empty<byte>() }.SecretBytes);
+            Assert.False(string.IsNullOrEmpty(options.Secret));
+            Assert.NotEqual(options.Secret, new ClientOptions { Secret = "another" }.Secret);
+        }
+
+        [Fact]
+        public void TheTextOfAPlaceholderIsRefused()
+        {
+            var text = new ClientOptions { Secret = new string(options.Secret) };
+            var bytes = new ClientOptions { SecretBytes = options.SecretBytes!.ToArray() };
+            foreach (var wrong in new[] { text, bytes })
+                Assert.Contains("placeholder", Assert.Throws<TicketingException>(() => new TicketingClient(null, wrong)).Message);
         }
 
         [Fact]
         public void ToStringShowsNoSecret() => Assert.DoesNotContain(Secret, options.ToString());
+
+        private static ClientOptions CopyOfCollectableOptions()
+        {
+            var first = new ClientOptions { Secret = new string(Secret), SecretBytes = Bytes.ToArray() };
+            return new ClientOptions { Secret = first.Secret, SecretBytes = first.SecretBytes };
+        }
+
+        private static void ExpectBothSecrets(ClientOptions given)
+        {
+            foreach (var one in new[] { new ClientOptions { Secret = given.Secret }, new() { SecretBytes = given.SecretBytes } })
+                Assert.Equal(Bytes, Driver.Configuration.Driver(null, one).Settings.Secret);
+        }
 
         private static void ExpectNoSecret(string json)
         {

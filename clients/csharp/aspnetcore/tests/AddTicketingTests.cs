@@ -68,6 +68,15 @@ public class AddTicketingTests
     [InlineData("Tls:Authorities=ca.pem", "Authorities")]
     [InlineData("Tls:ClientCertificate=client.pem", "ClientCertificate")]
     [InlineData("SecretBytes=hunter2!", "SecretBytes")]
+    [InlineData("Url=ticketing://me:hunter2@host", "user or password")]
+    [InlineData("Url=ticketing://host?secret=hunter2", "query")]
+    [InlineData("KeyPrefix=\"live/\"", "KeyPrefix must not be in quotes (got \"live/\")")]
+    [InlineData("keyprefix='live/'", "KeyPrefix must not be in quotes (got 'live/')")]
+    [InlineData("KeyPrefix=“live/”", "KeyPrefix must not be in quotes (got “live/”)")]
+    [InlineData("KeyPrefix=live/ ", "KeyPrefix must not begin or end with white space (got \"live/ \")")]
+    [InlineData("KeyPrefix= live/", "white space (got \" live/\")")]
+    [InlineData("KeyPrefix=live/\r", "white space (got \"live/\\x0d\")")]
+    [InlineData("KeyPrefix= ", "white space (got \" \")")]
     public async Task WrongSettingsStopTheStart(string setting, string hint)
     {
         await using var app = new App([setting]);
@@ -75,6 +84,29 @@ public class AddTicketingTests
         Assert.Contains(hint, wrong.Message);
         Assert.DoesNotContain("hunter2", wrong.ToString());
     }
+
+    [Theory]
+    [InlineData("Bob's team/", false)]
+    [InlineData("\"live\"/", false)]
+    [InlineData("\"live/\"", true)]
+    [InlineData(" live/ ", true)]
+    public async Task OtherPrefixesAreUsedAsTheyAre(string prefix, bool isInCode)
+    {
+        await using var app = new App([$"Url={TestServer.Shared.Url}", $"KeyPrefix={(isInCode ? "" : prefix)}"],
+                                      services => services.AddTicketing(options => options.Client.KeyPrefix ??= prefix));
+        await using var ticket = await app.Client.AcquireAsync("k");
+        await using var other = await TestServer.Shared.ConnectAsync();
+        Assert.Equal(1, (await other.InspectAsync($"{prefix}k")).HolderCount);
+    }
+
+    [Theory]
+    [InlineData("ticketing://me:hunter2@host", "ticketing://***@***")]
+    [InlineData("me:hunter2@host", "***@***")]
+    [InlineData("ticketing://host?secret=hunter2", "ticketing://***?***")]
+    [InlineData("ticketing+unix:///run/lock#hunter2", "ticketing+unix://***#***")]
+    [InlineData("ticketing+unix:///run/user@1000/lock", "ticketing+unix:///run/user@1000/lock")]
+    [InlineData("ticketings://one:1,[::1]:2", "ticketings://one:1,[::1]:2")]
+    public void TheUrlKeepsNoPassword(string url, string kept) => Assert.Equal(kept, new TicketingOptions { Url = url }.Url);
 
     [Fact]
     public async Task WithoutAServerTheAppStartsAndNoKeyCountsAsHeld()

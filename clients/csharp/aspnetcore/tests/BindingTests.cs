@@ -21,7 +21,27 @@ public class BindingTests
         var settings = Values(defaults).ToDictionary(one => one.Name, one => (string?)Other(one.Type, one.Value));
         var bound = Read(way, new ConfigurationBuilder().AddInMemoryCollection(settings).Build());
         Assert.InRange(settings.Count, 20, 100);
-        Assert.Empty(Values(bound).Where(one => Show(one.Value) != settings[one.Name]).Select(one => one.Name));
+        var differing = Values(bound).Where(one => Show(one.Value) != settings[one.Name]).Select(one => one.Name);
+        Assert.Equal("Secret SecretBytes", string.Join(" ", differing)); // They return placeholders.
+    }
+
+    [Theory]
+    [InlineData("Bind")]
+    [InlineData("Get")]
+    [InlineData("Configure")]
+    public async Task TheSecretIsBound(string way)
+    {
+        var timeout = $"ReplyTimeout={TestServer.Patience}"; // With SDK 8, Get drops the default.
+        var file = Path.GetTempFileName();
+        File.WriteAllText(file, "hunter2-hunter2-hunter2");
+        using var server = new TestServer("--secret-file", file);
+        File.Delete(file);
+        foreach (var setting in new[] { "Secret=hunter2-hunter2-hunter2", "SecretBytes=aHVudGVyMi1odW50ZXIyLWh1bnRlcjI=" })
+        {
+            var bound = Read(way, new ConfigurationBuilder().AddCommandLine([setting, timeout]).Build());
+            await using var client = await server.ConnectAsync(bound);
+            Assert.Equal(0, (await client.InspectAsync("k")).HolderCount);
+        }
     }
 
     [Theory]

@@ -71,14 +71,15 @@ namespace Ticketing.Driver
             if (options.SecretBytes != null && options.Secret != null)
                 throw Failure.Invalid("set either Secret or SecretBytes, not both");
             var variable = Environment.GetEnvironmentVariable("TICKETING_SECRET"); // A secret is never trimmed.
-            var text = options.Secret ?? (variable == "" ? null : variable);
-            var given = options.SecretBytes ?? (text == null ? null : Encoding.UTF8.GetBytes(text));
+            var text = Placeholders.Reveal(options.Secret) ?? (variable == "" ? null : variable);
+            var given = Placeholders.Reveal(options.SecretBytes) ?? (text == null ? null : Encoding.UTF8.GetBytes(text));
             if (given == null && Variable("TICKETING_SECRET_FILE") is string path)
             {
                 var file = new SettingFile(path, ConstantsGen.SecretFileBytesMax);
                 return () => SecretFile.First(file.Path, file.Read("the secret file"));
             }
             var secret = Arguments.Secret(given ?? Array.Empty<byte>());
+            Placeholders.RefuseText(secret);
             return () => secret;
         }
 
