@@ -69,6 +69,85 @@ namespace Ticketing.Tests
             Assert.Equal(ErrorKind.Lost, Assert.Throws<TicketingException>(ticket.Dispose).Kind);
         }
 
+        [Theory]
+        [InlineData(true)]
+        [InlineData(false)]
+        public async Task ALossThatHasCancelledTheProgramsTokenIsNotThrown(bool isBlocking)
+        {
+            var ticket = await fake.Client.AcquireAsync("k");
+            var work = Task.Delay(Patience, ticket.Lost);
+            fake.Lose(ticket);
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => work);
+            if (isBlocking)
+                ticket.Dispose();
+            else
+                await ticket.DisposeAsync();
+            Assert.Equal(ErrorKind.Lost, (await Assert.ThrowsAsync<TicketingException>(() => ticket.ReleaseAsync())).Kind);
+        }
+
+        [Fact]
+        public async Task ATokenThatWasNeverCancelledDoesNotHideTheLoss()
+        {
+            var ticket = await fake.Client.AcquireAsync("k");
+            Assert.False(ticket.Lost.IsCancellationRequested);
+            var disposal = AnswerLater(ticket, () => ticket.DisposeAsync().AsTask());
+            Assert.Equal(ErrorKind.Lost, (await Assert.ThrowsAsync<TicketingException>(() => disposal)).Kind);
+        }
+
+        [Theory]
+        [InlineData(true)]
+        [InlineData(false)]
+        public async Task ALoggerThatReadsEveryPropertyDoesNotCountAsTheProgram(bool usesToken)
+        {
+            var ticket = await fake.Client.AcquireAsync("k");
+            var token = usesToken ? ticket.Lost : default;
+            foreach (var property in typeof(Ticket).GetProperties())
+                property.GetValue(ticket);
+            fake.Lose(ticket);
+            Assert.Equal(usesToken, token.IsCancellationRequested);
+            if (usesToken)
+                ticket.Dispose();
+            else
+                Assert.Equal(ErrorKind.Lost, Assert.Throws<TicketingException>(ticket.Dispose).Kind);
+        }
+
+        // REQ-SCOPE-REPORT
+        [Fact]
+        public async Task WithTicketThrowsEvenIfTheBodyHasSeenTheToken()
+        {
+            var lost = await Assert.ThrowsAsync<TicketingException>(() => fake.Client.WithTicketAsync("k", (ticket, token) =>
+            {
+                fake.Lose(ticket);
+                Assert.True(ticket.Lost.IsCancellationRequested);
+                return Task.CompletedTask;
+            }));
+            Assert.Equal(ErrorKind.Lost, lost.Kind);
+        }
+
+        [Fact]
+        public async Task ACloseThatKeepsTheKeyIsNotThrown()
+        {
+            var client = await Shared.ConnectAsync(new ClientOptions { ReleaseOnClose = false });
+            await using var ticket = await client.AcquireAsync("close/kept", new AcquireOptions { Lease = Patience });
+            await client.DisposeAsync();
+            await using var other = await Shared.ConnectAsync();
+            Assert.Null(await other.TryAcquireAsync("close/kept"));
+        }
+
+        [Theory]
+        [InlineData(true)]
+        [InlineData(false)]
+        public async Task ACloseIsThrownOnceTheKeyIsFree(bool releaseOnClose)
+        {
+            var client = await Shared.ConnectAsync(new ClientOptions { ReleaseOnClose = releaseOnClose });
+            var lease = releaseOnClose ? Patience : 10 * Unit;
+            var ticket = await client.AcquireAsync("close/freed", new AcquireOptions { Lease = lease });
+            await client.DisposeAsync();
+            await using var other = await Shared.ConnectAsync();
+            await using var next = await other.AcquireAsync("close/freed", new AcquireOptions { WaitTimeout = Patience });
+            Assert.Equal(ErrorKind.Lost, Assert.Throws<TicketingException>(ticket.Dispose).Kind);
+        }
+
         [Fact]
         public async Task ACancelledReleaseDoesNotHideTheLoss()
         {

@@ -146,7 +146,7 @@ namespace Ticketing.Tests
             var found = await client.InspectAsync(key);
             Assert.Equal(ErrorKind.Connection, failure.Kind);
             Assert.Equal((1, 0), (found.HolderCount, found.WaiterCount)); // The holder may still be working.
-            await Assert.ThrowsAsync<TicketingException>(() => ticket.DisposeAsync().AsTask());
+            await Assert.ThrowsAsync<TicketingException>(() => ticket.ReleaseAsync());
             await (await client.TryAcquireAsync(key))!.ReleaseAsync();
         }
 
