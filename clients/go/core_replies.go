@@ -64,11 +64,7 @@ func (c *core) readReply(reply *wire.Reply, nowNs int64) (mustReconnect bool, er
 	case wire.ReplyExtended:
 		return false, c.readExtended(reply, nowNs)
 	case wire.ReplyCancelled:
-		r, err := c.requests.takePending(reply.ID, ofCancel)
-		if err == nil {
-			delete(c.requests.pending, r.acquireID)
-		}
-		return false, err
+		return false, c.readCancelled(reply, nowNs)
 	case wire.ReplyDropped:
 		if err := wire.CheckDropReason(reply.Code); err != nil {
 			return false, err
@@ -98,8 +94,25 @@ func (c *core) readGranted(reply *wire.Reply, nowNs int64) error {
 		return err
 	}
 	c.link.service.granted(reply.Token, r.sendCount)
-	if !r.settled { // If it was abandoned, its cancel will release the ticket.
+	switch {
+	case r.settled: // It was abandoned, and its cancel will release the ticket.
+	case r.isCancelled:
+		c.waitEnded(r, newError(KindTimeout, "%s: no server answered in time", waitEndedText(r)), nowNs)
+	default:
 		c.tickets.granted(r, reply.Token, reply.Ms, nowNs)
+	}
+	return nil
+}
+
+func (c *core) readCancelled(reply *wire.Reply, nowNs int64) error {
+	r, err := c.requests.takePending(reply.ID, ofCancel)
+	if err != nil {
+		return err
+	}
+	acquire := c.requests.pending[r.acquireID]
+	delete(c.requests.pending, r.acquireID)
+	if acquire != nil && !acquire.settled {
+		c.waitEnded(acquire, serverTimeout(waitEndedText(acquire)), nowNs)
 	}
 	return nil
 }
@@ -114,16 +127,16 @@ func (c *core) readTimedOut(reply *wire.Reply, nowNs int64) error {
 		c.requests.fail(r, newError(KindHeld, text, quoted(r.shownKeys)))
 		return nil
 	}
-	c.waitEnded(r, nowNs)
+	c.waitEnded(r, serverTimeout(waitEndedText(r)), nowNs)
 	return nil
 }
 
 // waitEnded fails an acquire request whose wait has timed out.
-func (c *core) waitEnded(r *request, nowNs int64) {
+func (c *core) waitEnded(r *request, err error, nowNs int64) {
 	if c.settings.observed {
 		c.emit(notify{TimedOut{r.shownKeys, time.Duration(nowNs - r.calledNs)}})
 	}
-	c.requests.fail(r, serverTimeout(waitEndedText(r)))
+	c.requests.fail(r, err)
 }
 
 func waitEndedText(r *request) string {

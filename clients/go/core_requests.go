@@ -66,6 +66,8 @@ type request struct {
 	// sentSerial identifies the connection on which the request was last sent. A reply is valid
 	// only on that connection.
 	sentSerial uint64
+	// isCancelled says that the call waits for the reply to a cancel, which would also release a grant.
+	isCancelled bool
 	// timeoutAtNs is the request's client-side deadline. If the request is still pending at warnNs,
 	// the client logs a warning.
 	timeoutAtNs, warnNs int64

@@ -47,11 +47,6 @@ func (s *silence) onWrite(nowNs int64) bool {
 	return isFirst
 }
 
-// isAnswering reports whether bytes have arrived after sinceNs, and no ping's reply is late.
-func (s *silence) isAnswering(sinceNs, nowNs int64) bool {
-	return s.receivedNs > sinceNs && (s.pingedNs == never || nowNs-s.pingedNs < wire.ClientPromptReplyMs*nsPerMs)
-}
-
 // nextDueNs returns when to call poll. Received bytes only postpone that, so they need no timer.
 func (s *silence) nextDueNs() int64 {
 	s.dueNs = max(min(s.deadNs(), s.pingNs(), s.earlyPingNs(), s.scoutNs()), s.graceUntilNs)

@@ -165,6 +165,7 @@ struct tk_request {
     uint8_t op;
     enum tk_purpose purpose;
     bool is_settled, is_pending;
+    bool is_cancelled; /* the call waits for the reply to a cancel, which would also release a grant */
     struct tk_call *call;
     int64_t called_ns, queued_ns; /* queued_ns: just before the request was last queued */
     int64_t timeout_at_ns, warn_ns;

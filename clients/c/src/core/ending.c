@@ -1,5 +1,4 @@
 /* Handles cancellation, timeouts and closing the client. */
-#include "../errors.h"
 #include "core.h"
 
 #include <stdio.h>
@@ -57,7 +56,7 @@ void tk_abort_request(struct tk_core *core, struct tk_request *request, const ti
         tk_request_free(core, request);
     } else {
         tk_settle(core, request, NULL, error);
-        if (tk_is_acquire(request) && request->send_count > 0)
+        if (tk_is_acquire(request) && request->send_count > 0 && !request->is_cancelled)
             send_cancel(core, request->entry.key, request->lease_ms, request->keys, now_ns);
         tk_withdraw(core, request);
     }
@@ -74,17 +73,6 @@ static ticketing_error with_cause(const struct tk_core *core, ticketing_error wh
 }
 
 /*
- * Whether a healthy server has the request in its queue (REQ-ERROR-QUEUED). A server counts the wait
- * from the request's latest copy, so its timeout may not be due yet.
- */
-static bool is_queued(const struct tk_core *core, const struct tk_request *request, int64_t now_ns)
-{
-    int64_t due_ns = request->queued_ns + ((int64_t)request->wait_ms + TICKETING_CLIENT_PROMPT_REPLY_MS) * TK_NS_PER_MS;
-    return !request->ticket && now_ns < due_ns && tk_is_ready(core) &&
-           tk_silence_is_answering(&core->link.silence, request->queued_ns, now_ns);
-}
-
-/*
  * Times out an acquire request whose deadline has passed. While connected, the client waits
  * slightly longer, so that the server can report the timeout first.
  */
@@ -98,13 +86,26 @@ static bool time_out_if_overdue(struct tk_core *core, struct tk_request *request
               (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
                                 .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
               request->keys);
-    ticketing_error error = tk_wait_timeout_error(request);
-    if (is_queued(core, request, now_ns))
-        tk_mark_ended_by_server(&error);
-    else
-        error = with_cause(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", error.text));
+    ticketing_error error =
+        with_cause(core, tk_error(TICKETING_TIMEOUT, "%s: no server answered", tk_wait_timeout_error(request).text));
     tk_abort_request(core, request, &error, now_ns);
     return true;
+}
+
+/*
+ * Asks the server to end a wait that has reached the caller's deadline.
+ *
+ * A server counts the wait from the request's latest copy, so after a late copy, its timed_out would
+ * come after the overrun. The reply to a cancel proves just as well that the server has queued the
+ * request (REQ-BOUND-RESENT).
+ */
+static void cancel_late_copy(struct tk_core *core, struct tk_request *request, int64_t now_ns)
+{
+    bool is_late = request->queued_ns - request->called_ns > TICKETING_CLIENT_LATE_COPY_MS * TK_NS_PER_MS;
+    if (is_late && !request->ticket && !request->is_cancelled) {
+        request->is_cancelled = true;
+        send_cancel(core, request->entry.key, request->lease_ms, request->keys, now_ns);
+    }
 }
 
 void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, int64_t now_ns)
@@ -129,6 +130,7 @@ void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, in
         tk_abort_request(core, request, &error, now_ns);
     } else if (!time_out_if_overdue(core, request, now_ns)) {
         tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, request->timeout_at_ns + OVERRUN_NS);
+        cancel_late_copy(core, request, now_ns);
     }
 }
 

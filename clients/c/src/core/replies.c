@@ -6,6 +6,20 @@
 #define ANY "ASMRXCPQ"
 static const char unexpected_reply[] = "unexpected reply to a request";
 
+static void end_wait(struct tk_core *core, struct tk_request *request, bool by_server, int64_t now_ns)
+{
+    ticketing_error error = tk_wait_timeout_error(request);
+    if (by_server)
+        tk_mark_ended_by_server(&error);
+    else
+        error = tk_error(TICKETING_TIMEOUT, "%s: no server answered in time", error.text);
+    tk_notify(core,
+              (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
+                                .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
+              request->keys);
+    tk_settle(core, request, NULL, &error);
+}
+
 static const char *read_granted(struct tk_core *core, const struct tk_reply *reply, int64_t now_ns)
 {
     if (reply->token == 0 || tk_table_find(&core->tickets, reply->token))
@@ -14,6 +28,8 @@ static const char *read_granted(struct tk_core *core, const struct tk_reply *rep
     if (request == NULL)
         return unexpected_reply;
     tk_service_on_granted(core, reply->token, request->send_count);
+    if (request->is_cancelled && !request->is_settled)
+        end_wait(core, request, false, now_ns);
     if (request->is_settled) /* The request was abandoned; its cancel will release the ticket. */
         tk_request_free(core, request);
     else
@@ -26,20 +42,14 @@ static const char *read_timed_out(struct tk_core *core, const struct tk_reply *r
     struct tk_request *request = tk_take_pending(core, reply->id, ACQUIRES);
     if (request == NULL)
         return unexpected_reply;
-    if (!request->is_settled) {
-        bool is_try = request->wait_ms == TICKETING_WAIT_MS_TRY;
+    if (!request->is_settled && request->wait_ms == TICKETING_WAIT_MS_TRY) {
         ticketing_error error =
-            is_try ? tk_error(TICKETING_HELD,
-                              "%s is not available: it has a holder, a waiter is ahead, or grants are paused",
-                              tk_quote(request->keys).text)
-                   : tk_wait_timeout_error(request);
+            tk_error(TICKETING_HELD, "%s is not available: it has a holder, a waiter is ahead, or grants are paused",
+                     tk_quote(request->keys).text);
         tk_mark_ended_by_server(&error);
-        if (!is_try)
-            tk_notify(core,
-                      (ticketing_event){.kind = TICKETING_EVENT_TIMED_OUT,
-                                        .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
-                      request->keys);
         tk_settle(core, request, NULL, &error);
+    } else if (!request->is_settled) {
+        end_wait(core, request, true, now_ns);
     }
     tk_request_free(core, request);
     return NULL;
@@ -100,14 +110,18 @@ static const char *read_extended(struct tk_core *core, const struct tk_reply *re
     return NULL;
 }
 
-static const char *read_cancelled(struct tk_core *core, const struct tk_reply *reply)
+static const char *read_cancelled(struct tk_core *core, const struct tk_reply *reply, int64_t now_ns)
 {
     struct tk_request *request = tk_take_pending(core, reply->id, "C");
     if (request == NULL)
         return unexpected_reply;
-    struct tk_entry *acquire = tk_table_find(&core->requests, request->acquire_id);
-    if (acquire)
-        tk_request_free(core, TK_CONTAINER(acquire, struct tk_request, entry));
+    struct tk_entry *entry = tk_table_find(&core->requests, request->acquire_id);
+    if (entry) {
+        struct tk_request *acquire = TK_CONTAINER(entry, struct tk_request, entry);
+        if (!acquire->is_settled)
+            end_wait(core, acquire, true, now_ns);
+        tk_request_free(core, acquire);
+    }
     tk_request_free(core, request);
     return NULL;
 }
@@ -195,7 +209,7 @@ const char *tk_read_reply(struct tk_core *core, const struct tk_reply *reply, in
     case TICKETING_REPLY_EXTENDED:
         return read_extended(core, reply, now_ns);
     case TICKETING_REPLY_CANCELLED:
-        return read_cancelled(core, reply);
+        return read_cancelled(core, reply, now_ns);
     case TICKETING_REPLY_DROPPED:
         tk_on_dropped(core, reply->token, reasons[reply->code], now_ns);
         return NULL;

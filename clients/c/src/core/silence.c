@@ -90,12 +90,6 @@ enum tk_silence_action tk_silence_poll(struct tk_silence *silence, bool awaits_r
     return TK_SILENCE_WAIT;
 }
 
-bool tk_silence_is_answering(const struct tk_silence *silence, int64_t since_ns, int64_t now_ns)
-{
-    int64_t unanswered_ns = silence->pinged_ns == TK_NEVER ? 0 : now_ns - silence->pinged_ns;
-    return silence->received_ns > since_ns && unanswered_ns < TICKETING_CLIENT_PROMPT_REPLY_MS * TK_NS_PER_MS;
-}
-
 bool tk_silence_may_be_dead(const struct tk_silence *silence)
 {
     return silence->pinged_ns != TK_NEVER || silence->stalled_silence_ns == silence->received_ns;

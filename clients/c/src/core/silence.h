@@ -26,8 +26,6 @@ bool tk_silence_on_write(struct tk_silence *silence, int64_t now_ns);
 /* Returns when to call tk_silence_poll(). Received bytes only postpone that, so they need no timer. */
 int64_t tk_silence_next_due(struct tk_silence *silence);
 enum tk_silence_action tk_silence_poll(struct tk_silence *silence, bool awaits_reply, int64_t now_ns);
-/* Whether bytes have arrived after since_ns, and no ping's reply is late. */
-bool tk_silence_is_answering(const struct tk_silence *silence, int64_t since_ns, int64_t now_ns);
 /* Whether the client is waiting for proof that the connection still works. */
 bool tk_silence_may_be_dead(const struct tk_silence *silence);
 

@@ -95,9 +95,6 @@ namespace Ticketing.Core
         /// <summary>Whether a connection is open or being opened.</summary>
         private bool Exists => state >= LinkState.Resolving && state <= LinkState.Ready;
 
-        /// <summary>Whether a server has answered after <paramref name="sinceNs"/>, and still does.</summary>
-        internal bool IsAnswering(long sinceNs, long nowNs) => IsReady && silence.IsAnswering(sinceNs, nowNs);
-
         // Methods called by the core.
 
         /// <summary>Starts connecting, unless the client is already connected or trying to connect.</summary>

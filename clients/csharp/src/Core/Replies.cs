@@ -50,7 +50,9 @@ namespace Ticketing.Core
                     ReadExtended(reply, nowNs);
                     return false;
                 case ReplyCancelled:
-                    Requests.Forget(Requests.TakePending(reply.Id, request => request.Op == OpCancel).AcquireId);
+                    var cancel = Requests.TakePending(reply.Id, request => request.Op == OpCancel);
+                    if (Requests.Forget(cancel.AcquireId) is { IsSettled: false } acquire)
+                        EndWait(acquire, byServer: true, nowNs);
                     return false;
                 case ReplyDropped:
                     Checks.DropReason(reply.Code);
@@ -77,7 +79,11 @@ namespace Ticketing.Core
                 throw new MalformedException($"token {reply.Token} is not valid for a new ticket");
             var request = Requests.TakePending(reply.Id, one => one.IsAcquire);
             Link.Service.Granted(reply.Token, request.SendCount);
-            if (!request.IsSettled) // If it was abandoned, its cancel will release the ticket.
+            if (request.IsSettled)
+                return; // It was abandoned, and its cancel will release the ticket.
+            if (request.IsCancelled)
+                EndWait(request, byServer: false, nowNs);
+            else
                 Tickets.Granted(request, reply.Token, reply.Ms, nowNs);
         }
 
@@ -93,8 +99,14 @@ namespace Ticketing.Core
                 Requests.Fail(request, new Failure(ErrorKind.Held, text));
                 return;
             }
+            EndWait(request, byServer: true, nowNs);
+        }
+
+        private void EndWait(Request request, bool byServer, long nowNs)
+        {
             Notify(EventKind.TimedOut, request.ShownKeys, 0, nowNs - request.CalledNs);
-            Requests.Fail(request, new Failure(ErrorKind.Timeout, WaitEnded(request)) { EndedByServer = true });
+            var text = byServer ? WaitEnded(request) : $"{WaitEnded(request)}: no server answered in time";
+            Requests.Fail(request, new Failure(ErrorKind.Timeout, text) { EndedByServer = byServer });
         }
 
         private void ReadNotHeld(Reply reply, long nowNs)

@@ -48,6 +48,9 @@ namespace Ticketing.Core
         /// <summary>A timestamp taken just before the request was last queued for sending.</summary>
         internal long QueuedNs { get; set; }
 
+        /// <summary>Whether the call waits for the reply to a cancel, which would also release a grant.</summary>
+        internal bool IsCancelled { get; set; }
+
         /// <summary>The number of times the request has been written to a socket.</summary>
         internal int SendCount { get; set; }
 
@@ -110,10 +113,12 @@ namespace Ticketing.Core
         /// <summary>How many release and cancel requests are unanswered.</summary>
         internal int PendingCleanups { get; private set; }
 
-        internal void Forget(ulong id)
+        /// <summary>Removes a request from the table, and returns it, or null if it isn't there.</summary>
+        internal Request? Forget(ulong id)
         {
             if (pending.Remove(id, out var request) && request.IsCleanup)
                 PendingCleanups--;
+            return request;
         }
 
         internal void Clear()

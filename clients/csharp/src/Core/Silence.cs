@@ -58,10 +58,6 @@ namespace Ticketing.Core
         private long ScoutNs => PingedNs == Never || IsScouting || !isLeader || ReceivedNs == ReconnectedNs
             ? Never : Math.Max(PingedNs, ReceivedNs) + keepaliveNs / ClientScoutDivisor;
 
-        /// <summary>Whether bytes have arrived after <paramref name="sinceNs"/>, and no ping's reply is late.</summary>
-        internal bool IsAnswering(long sinceNs, long nowNs) =>
-            ReceivedNs > sinceNs && (PingedNs == Never || nowNs - PingedNs < ClientPromptReplyMs * Time.NsPerMs);
-
         /// <summary>Records a write. Returns whether the next deadline may have become earlier.</summary>
         internal bool OnWrite(long nowNs)
         {

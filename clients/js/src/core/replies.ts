@@ -46,7 +46,7 @@ import { Malformed } from "../wire/frames.js";
 import { parseHolders } from "../wire/holders.js";
 import { sanitised } from "./arguments.js";
 import type { Effects } from "./effects.js";
-import { isAcquire, type RequestTable } from "./requests.js";
+import { isAcquire, type Request, type RequestTable } from "./requests.js";
 import { nameOf, type TicketTable } from "./tickets.js";
 
 const DROP_REASONS: ReadonlyMap<number, LostReason> = new Map([
@@ -100,7 +100,7 @@ export class ReplyHandlers {
         this.#extended(reply, nowMs);
         return false;
       case REPLY_CANCELLED:
-        this.#cancelled(reply);
+        this.#cancelled(reply, nowMs);
         return false;
       case REPLY_DROPPED:
         this.#dropped(reply, nowMs);
@@ -129,7 +129,9 @@ export class ReplyHandlers {
     this.requests.link.service.granted(reply.token, request.sendCount);
     // If the request was abandoned, a cancel request is already on its way and will release the
     // ticket.
-    if (!request.settled) this.tickets.granted(request, reply.token, reply.value, nowMs);
+    if (request.settled) return;
+    if (request.isCancelled) this.#endWait(request, nowMs, { byServer: false });
+    else this.tickets.granted(request, reply.token, reply.value, nowMs);
   }
 
   #timedOut(reply: Reply, nowMs: number): void {
@@ -141,10 +143,15 @@ export class ReplyHandlers {
       this.requests.settle(request, undefined, new HeldError(text));
       return;
     }
+    this.#endWait(request, nowMs, { byServer: true });
+  }
+
+  #endWait(request: Request, nowMs: number, { byServer }: { byServer: boolean }): void {
     const waitedMs = nowMs - request.calledMs;
     this.effects.notify({ kind: "timed_out", keys: request.shownKeys, waitedMs });
-    const error = new WaitTimeoutError(`the wait for ${keys} ended after ${request.waitMs} ms`);
-    error.endedByServer = true;
+    const text = `the wait for ${nameOf(request)} ended after ${request.waitMs} ms`;
+    const error = new WaitTimeoutError(byServer ? text : `${text}: no server answered in time`);
+    error.endedByServer = byServer;
     this.requests.settle(request, undefined, error);
   }
 
@@ -180,10 +187,12 @@ export class ReplyHandlers {
     }
   }
 
-  #cancelled(reply: Reply): void {
+  #cancelled(reply: Reply, nowMs: number): void {
     const request = this.requests.takePending(reply.requestId, isCancel);
     const acquire = this.requests.pending.get(request.acquireId);
-    if (acquire !== undefined) this.requests.remove(acquire);
+    if (acquire === undefined) return;
+    this.requests.remove(acquire);
+    if (!acquire.settled) this.#endWait(acquire, nowMs, { byServer: true });
   }
 
   #dropped(reply: Reply, nowMs: number): void {

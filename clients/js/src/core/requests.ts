@@ -76,6 +76,8 @@ export class Request {
   hasWaitedLong = false;
   /** Whether the wait is over, and only remains for the server to report the timeout. */
   isInOverrun = false;
+  /** Whether the call waits for the reply to a cancel, which would also release a grant. */
+  isCancelled = false;
   /** For an extend request that waits behind another, the total of all stalls when it was made. */
   deferredAtStallMs = 0;
   dueMs = NEVER;

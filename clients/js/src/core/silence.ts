@@ -2,7 +2,6 @@
 
 import {
   CLIENT_EARLY_PING_DIVISOR,
-  CLIENT_PROMPT_REPLY_MS,
   CLIENT_SCOUT_DIVISOR,
   SILENCE_KEEPALIVES,
 } from "../wire/constants_gen.js";
@@ -53,11 +52,6 @@ export class Silence {
    */
   hasLapsed(nowMs: number): boolean {
     return this.#isOverdue(nowMs) || this.receivedMs < this.#doubtedUntilMs;
-  }
-
-  /** Whether bytes have arrived after `sinceMs`, and no ping's reply is late. */
-  isAnswering(sinceMs: number, nowMs: number): boolean {
-    return this.receivedMs > sinceMs && nowMs < this.pingedMs + CLIENT_PROMPT_REPLY_MS;
   }
 
   /** Records a write of any frames. */

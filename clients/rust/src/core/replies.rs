@@ -45,12 +45,7 @@ impl Core {
             }
             REPLY_NOT_HELD => self.read_not_held(reply, now_ns)?,
             REPLY_EXTENDED => self.read_extended(reply, now_ns)?,
-            REPLY_CANCELLED => {
-                let key = self.take_pending(reply.id, &[OP_CANCEL])?;
-                let acquire_id = self.requests[key].acquire_id;
-                self.remove_pending(acquire_id);
-                self.settle(key, Ok(Value::Nothing));
-            }
+            REPLY_CANCELLED => self.read_cancelled(reply, now_ns)?,
             REPLY_DROPPED => {
                 check_drop_reason(reply.code)?;
                 let reason = match reply.code {
@@ -89,9 +84,28 @@ impl Core {
             self.requests[key].send_count,
             &mut self.effects,
         );
-        if !self.requests[key].settled {
+        if self.requests[key].settled {
+            return Ok(()); // It was abandoned, and its cancel will release the ticket.
+        }
+        if self.requests[key].is_cancelled {
+            let text = self.report_timeout(key, now_ns) + ": no server answered in time";
+            self.fail(key, Error::new(Kind::Timeout, text));
+        } else {
             self.granted(key, reply.token, reply.ms, now_ns);
-        } // If it was abandoned, its cancel will release the ticket.
+        }
+        Ok(())
+    }
+
+    fn read_cancelled(&mut self, reply: &Reply<'_>, now_ns: i64) -> Result<(), ProtocolError> {
+        let key = self.take_pending(reply.id, &[OP_CANCEL])?;
+        let acquire_id = self.requests[key].acquire_id;
+        let pending = self.pending.get(&acquire_id).copied();
+        self.remove_pending(acquire_id);
+        if let Some(acquire) = pending.filter(|&acquire| !self.requests[acquire].settled) {
+            let text = self.report_timeout(acquire, now_ns);
+            self.fail(acquire, Error::not_granted(Kind::Timeout, text));
+        }
+        self.settle(key, Ok(Value::Nothing));
         Ok(())
     }
 

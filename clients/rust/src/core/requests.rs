@@ -65,6 +65,8 @@ pub(crate) struct Request {
     /// The serial number of the connection that the request was last sent on. A reply is valid only
     /// on that connection.
     pub(crate) sent_serial: u64,
+    /// Whether the call waits for the reply to a cancel, which would also release a grant.
+    pub(crate) is_cancelled: bool,
     /// The deadline after which the client gives up on the request, not counting stalls.
     pub(crate) timeout_at_ns: i64,
     /// When to log a warning about a long wait.
@@ -100,6 +102,7 @@ impl Request {
             queued_ns: now_ns,
             send_count: 0,
             sent_serial: 0,
+            is_cancelled: false,
             timeout_at_ns: NEVER,
             warn_ns: NEVER,
             has_waited_long: false,

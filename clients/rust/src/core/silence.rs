@@ -1,13 +1,10 @@
 //! Decides what to do about a connection on which nothing arrives.
 
 use super::deadlines::NEVER;
-use super::requests::{NS_PER_MS, NS_PER_S};
+use super::requests::NS_PER_S;
 use crate::wire::constants_gen::{
-    CLIENT_EARLY_PING_DIVISOR, CLIENT_PROMPT_REPLY_MS, CLIENT_SCOUT_DIVISOR, SILENCE_KEEPALIVES,
+    CLIENT_EARLY_PING_DIVISOR, CLIENT_SCOUT_DIVISOR, SILENCE_KEEPALIVES,
 };
-
-/// How soon a healthy server answers.
-pub(super) const PROMPT_REPLY_NS: i64 = CLIENT_PROMPT_REPLY_MS as i64 * NS_PER_MS;
 
 /// What the link must do now.
 pub(super) enum SilenceAction {
@@ -65,12 +62,6 @@ impl Silence {
     /// Takes time in which the client could not run out of the wait for the ping's reply.
     pub(super) fn stalled(&mut self, lost_ns: i64) {
         self.pinged_ns = self.pinged_ns.map(|pinged_ns| pinged_ns + lost_ns);
-    }
-
-    /// Returns whether bytes have arrived after `since_ns`, and no ping's reply is late.
-    pub(super) fn is_answering(&self, since_ns: i64, now_ns: i64) -> bool {
-        let unanswered_ns = now_ns - self.pinged_ns.unwrap_or(now_ns);
-        self.received_ns > since_ns && unanswered_ns < PROMPT_REPLY_NS
     }
 
     /// Returns when to call `poll`. Received bytes only postpone that time, so they need no timer.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 
-from ticketing._core.deadlines import NS_PER_MS, NS_PER_S
+from ticketing._core.deadlines import NS_PER_S
 from ticketing._wire import constants_gen as c
 
 
@@ -50,11 +50,6 @@ class Silence:
         if self._asked_ns <= self.received_ns:
             self._asked_ns = now_ns
         return False
-
-    def is_answering(self, since_ns: int, now_ns: int) -> bool:
-        """Return whether bytes have arrived after `since_ns`, and no ping's reply is late."""
-        unanswered_ns = 0 if self.pinged_ns is None else now_ns - self.pinged_ns
-        return self.received_ns > since_ns and unanswered_ns < c.CLIENT_PROMPT_REPLY_MS * NS_PER_MS
 
     def next_due_ns(self) -> int:
         """Return when to call `poll`. Received bytes only postpone it, so they need no timer."""

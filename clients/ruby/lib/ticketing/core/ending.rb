@@ -79,7 +79,7 @@ module Ticketing
         if ticket
           ticket.acquire = nil
           @tickets.release(ticket, nil, now_ns)
-        elsif request.acquire? && request.send_count.positive?
+        elsif request.acquire? && request.send_count.positive? && !request.cancelled
           send_cancel(request, now_ns)
         end
       end
@@ -108,7 +108,21 @@ module Ticketing
         abort_request(request, no_reply, now_ns)
       elsif !time_out_if_overdue(request, now_ns)
         @deadlines.set(request, overrun_end_ns(request))
+        cancel_late_copy(request, now_ns)
       end
+    end
+
+    # Asks the server to end a wait that has reached the caller's deadline.
+    #
+    # A server counts the wait from the request's latest copy, so after a late copy, its `timed_out`
+    # would come after the overrun. The reply to a cancel proves just as well that the server has
+    # queued the request (REQ-BOUND-RESENT).
+    def cancel_late_copy(request, now_ns)
+      late = request.queued_ns - request.called_ns > CLIENT_LATE_COPY_MS * NS_PER_MS
+      return if !late || request.ticket || request.cancelled
+
+      request.cancelled = true
+      send_cancel(request, now_ns)
     end
 
     def warn_of_long_wait(request, now_ns)
@@ -136,23 +150,9 @@ module Ticketing
       return false if now_ns < request.timeout_at_ns + (overrun_ms * NS_PER_MS)
 
       notify(:timed_out, keys: request.shown_keys, waited: (now_ns - request.called_ns) / NS_PER_S.to_f)
-      abort_request(request, timeout_error(request, now_ns), now_ns)
-      true
-    end
-
-    def timeout_error(request, now_ns)
-      return TimeoutError.from_server(wait_ended(request)) if queued?(request, now_ns)
-
       text = "#{wait_ended(request)}: no server answered (#{why_unanswered})"
-      TimeoutError.new(text, origin: @round_failure&.origin)
-    end
-
-    # Whether a healthy server has the request in its queue (REQ-ERROR-QUEUED). A server counts the
-    # wait from the request's latest copy, so its timeout may not be due yet.
-    def queued?(request, now_ns)
-      return false if request.ticket || !@link.answering?(request.queued_ns, now_ns)
-
-      now_ns < request.queued_ns + ((request.wait_ms + CLIENT_PROMPT_REPLY_MS) * NS_PER_MS)
+      abort_request(request, TimeoutError.new(text, origin: @round_failure&.origin), now_ns)
+      true
     end
 
     def overrun_end_ns(request)

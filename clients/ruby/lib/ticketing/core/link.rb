@@ -58,11 +58,6 @@ module Ticketing
       @state == :ready
     end
 
-    # Whether a server has answered after `since_ns`, and still does.
-    def answering?(since_ns, now_ns)
-      ready? && @silence.answering?(since_ns, now_ns)
-    end
-
     # Whether a connection attempt waits for the resolver or the server.
     def attempting?
       %i[resolving connecting hello_sent].include?(@state)

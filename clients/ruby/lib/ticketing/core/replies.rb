@@ -28,8 +28,7 @@ module Ticketing
       when REPLY_EXTENDED then read_extended(reply, now_ns)
       when REPLY_NOT_HELD then read_not_held(reply, now_ns)
       when REPLY_TIMED_OUT then read_timed_out(reply, now_ns)
-      when REPLY_CANCELLED
-        @requests.remove(@requests.take_pending(reply.id) { |r| r.op == OP_CANCEL }.acquire_id)
+      when REPLY_CANCELLED then read_cancelled(reply, now_ns)
       when REPLY_PING then @requests.settle(@requests.take_pending(reply.id) { |r| r.op == OP_PING })
       when REPLY_DROPPED
         Wire::Checks.drop_reason(reply.code)
@@ -51,7 +50,15 @@ module Ticketing
       request = @requests.take_pending(reply.id, &:acquire?)
       @link.service.granted(reply.token, request.send_count)
       # If the request was abandoned, a cancel is already in flight and will release the ticket.
-      @tickets.granted(request, reply.token, reply.ms, now_ns) unless request.settled
+      return if request.settled
+      return @tickets.granted(request, reply.token, reply.ms, now_ns) unless request.cancelled
+
+      end_wait(request, TimeoutError.new("#{wait_ended(request)}: no server answered in time"), now_ns)
+    end
+
+    def read_cancelled(reply, now_ns)
+      acquire = @requests.remove(@requests.take_pending(reply.id) { |r| r.op == OP_CANCEL }.acquire_id)
+      end_wait(acquire, TimeoutError.from_server(wait_ended(acquire)), now_ns) if acquire && !acquire.settled
     end
 
     def read_timed_out(reply, now_ns)
@@ -63,8 +70,12 @@ module Ticketing
         return @requests.fail(request, HeldError.new("#{Arguments.quoted(request.shown_keys)} is not available: #{why}"))
       end
 
+      end_wait(request, TimeoutError.from_server(wait_ended(request)), now_ns)
+    end
+
+    def end_wait(request, error, now_ns)
       notify(:timed_out, keys: request.shown_keys, waited: (now_ns - request.called_ns) / NS_PER_S.to_f)
-      @requests.fail(request, TimeoutError.from_server(wait_ended(request)))
+      @requests.fail(request, error)
     end
 
     def wait_ended(request)

@@ -13,6 +13,8 @@ module Ticketing
     # When the request was last queued, how many times it has been sent, and which connection it was
     # last sent on.
     attr_accessor :queued_ns, :send_count, :sent_serial
+    # Whether the call waits for the reply to a cancel, which would also release a grant.
+    attr_accessor :cancelled
     # The request's deadline, and the time at which to log a warning about a long wait.
     attr_accessor :timeout_at_ns, :warn_ns, :waited_long
     # `ticket` is the ticket associated with this request. For an adopt request, `token` identifies
@@ -99,7 +101,9 @@ module Ticketing
     end
 
     def remove(id)
-      @pending_cleanups -= 1 if @pending.delete(id)&.cleanup?
+      request = @pending.delete(id)
+      @pending_cleanups -= 1 if request&.cleanup?
+      request
     end
 
     # Returns the request that matches a reply. Raises Malformed if there is none, or if the reply

@@ -30,11 +30,6 @@ module Ticketing
       first
     end
 
-    # Whether bytes have arrived after `since_ns`, and no ping's reply is late.
-    def answering?(since_ns, now_ns)
-      @received_ns > since_ns && now_ns - (@pinged_ns || now_ns) < CLIENT_PROMPT_REPLY_MS * Core::NS_PER_MS
-    end
-
     # Returns when to call {#poll}. Received bytes only postpone it, so they need no timer.
     def next_due_ns
       @due_ns = [[dead_ns, ping_ns, early_ping_ns, scout_ns].min, @grace_until_ns].max

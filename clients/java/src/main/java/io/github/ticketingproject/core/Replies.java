@@ -51,10 +51,7 @@ final class Replies {
             case REPLY_NOT_HELD -> readNotHeld(reply, nowNs);
             case REPLY_EXTENDED -> readExtended(reply, nowNs);
             case REPLY_HOLDERS -> readHolders(reply);
-            case REPLY_CANCELLED -> {
-                Request cancel = core.requests.takePending(reply.id(), r -> r.op == OP_CANCEL);
-                core.requests.forget(cancel.acquireId);
-            }
+            case REPLY_CANCELLED -> readCancelled(reply, nowNs);
             case REPLY_DROPPED -> {
                 Checks.dropReason(reply.code());
                 core.tickets.dropped(reply.token(), DROP_REASONS.get(reply.code()), nowNs);
@@ -83,8 +80,23 @@ final class Replies {
         }
         Request request = core.requests.takePending(reply.id(), Request::isAcquire);
         core.service.granted(reply.token(), request.sendCount);
-        if (!request.settled) { // If it was abandoned, its cancel is on the way.
+        if (request.settled) {
+            return; // It was abandoned, and its cancel is on the way.
+        }
+        if (request.isCancelled) {
+            String text = core.ending.reportTimeout(request, nowNs) + ": no server answered in time";
+            core.requests.fail(request, new Failure(Kind.TIMEOUT, text));
+        } else {
             core.tickets.granted(request, reply.token(), reply.ms(), nowNs);
+        }
+    }
+
+    private void readCancelled(Reply reply, long nowNs) throws Malformed {
+        Request cancel = core.requests.takePending(reply.id(), r -> r.op == OP_CANCEL);
+        Request acquire = core.requests.forget(cancel.acquireId);
+        if (acquire != null && !acquire.settled) {
+            String text = core.ending.reportTimeout(acquire, nowNs);
+            core.requests.fail(acquire, Failure.ofServerTimeout(text));
         }
     }
 

@@ -85,11 +85,13 @@ final class Requests {
         pending.values().removeIf(request -> request.settled && !request.isCleanup());
     }
 
-    void forget(long id) {
+    /** Removes a request from the table, and returns it, or null if it isn't there. */
+    Request forget(long id) {
         Request request = pending.remove(id);
         if (request != null && request.isCleanup()) {
             pendingCleanups--;
         }
+        return request;
     }
 
     /** Finds the request that a reply belongs to, without removing it from the table. */

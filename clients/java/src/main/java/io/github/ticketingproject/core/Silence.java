@@ -1,7 +1,6 @@
 package io.github.ticketingproject.core;
 
 import static io.github.ticketingproject.core.Alarm.NEVER;
-import static io.github.ticketingproject.core.Core.NS_PER_MS;
 import static io.github.ticketingproject.wire.ConstantsGen.*;
 
 /**
@@ -74,12 +73,6 @@ final class Silence {
         boolean wasExpected = pingedNs != NEVER;
         pingedNs = NEVER;
         return wasExpected;
-    }
-
-    /** Returns whether bytes have arrived after {@code sinceNs}, and no ping's reply is late. */
-    boolean isAnswering(long sinceNs, long nowNs) {
-        long unansweredNs = pingedNs == NEVER ? 0 : nowNs - pingedNs;
-        return receivedNs > sinceNs && unansweredNs < CLIENT_PROMPT_REPLY_MS * NS_PER_MS;
     }
 
     /**
