@@ -264,3 +264,20 @@ def test_work_that_has_begun_keeps_its_key_when_another_acquire_fails(
             assert await client.try_acquire("free") is None
 
     run(main)
+
+
+def test_a_failed_gather_that_nobody_awaits_is_still_logged(server: ServerThread, run: Run) -> None:
+    async def main() -> None:
+        reports = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, report: reports.append(report))
+        async with contest(server) as (client, _):
+            gathering = asyncio.gather(
+                client.acquire("free"), client.acquire("busy", wait_timeout=SHORT)
+            )
+            await asyncio.wait([gathering], timeout=LONG)
+            await (await client.acquire("free", wait_timeout=LONG)).release()
+            del gathering
+            gc.collect()
+        assert any("never retrieved" in report["message"] for report in reports)
+
+    run(main)

@@ -27,7 +27,8 @@ def call_if_discarded(kind: type, callback: Callable[[], None]) -> None:
         return
 
     def on_done(gathering: asyncio.Future[Any]) -> None:
-        if gathering.cancelled() or gathering.exception() is not None:
+        # `exception()` would keep asyncio from logging a failure that nobody awaits.
+        if gathering.cancelled() or getattr(gathering, "_exception", None) is not None:
             callback()
 
     if isinstance(_awaitable_of(task), kind) and (gathering := _gathering_of(task)) is not None:
