@@ -107,3 +107,10 @@ def test_a_missing_system_ca_file_is_named(tmp_path: Path, monkeypatch: pytest.M
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "typo.pem"))
     with tls_server(make_certificates(tmp_path)) as server:
         assert "typo.pem' is not a file" in fails(server.url, ConnectionFailedError)
+
+
+def test_a_tls_file_behind_a_bad_path_is_not_called_missing(tmp_path: Path) -> None:
+    """`Path.is_file` hides every error, such as this one or a closed directory."""
+    (loop := tmp_path / "loop").symlink_to(loop)
+    with pytest.raises(InvalidArgumentError, match="can't be read: Too many levels"):
+        TlsOptions(ca_file=loop / "ca.pem").context()

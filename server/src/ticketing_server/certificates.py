@@ -20,6 +20,7 @@ from typing import NoReturn
 
 from ticketing_server.settings import hints
 from ticketing_server.settings.as_written import trimmed, unexpanded
+from ticketing_server.settings.permissions import is_present
 
 AUTHORITY_DAYS = 3_650
 CERTIFICATE_DAYS = 730
@@ -152,7 +153,7 @@ def _check_files(request: _Request) -> None:
     Without `--renew`, none of the output files may exist yet. With `--renew`, the certificate
     authority's files must exist.
     """
-    present = [name for name in (*_AUTHORITY, *_ISSUED) if (request.folder / name).exists()]
+    present = [name for name in (*_AUTHORITY, *_ISSUED) if is_present(request.folder / name)]
     if request.renew:
         missing = [name for name in _AUTHORITY if name not in present]
         if missing:

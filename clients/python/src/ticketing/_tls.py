@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import ssl
+import stat
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -94,11 +95,13 @@ def _read_file(options: TlsOptions, option: str) -> bytes:
     path = getattr(options, option)
     what = _described(options, option)
     try:
-        if not Path(path).is_file():
-            hint = "" if Path(path).exists() else unexpanded_hint(os.fspath(path))
-            raise InvalidArgumentError(f"{what} is not a file{hint}")
+        if not stat.S_ISREG(os.stat(path).st_mode):
+            raise InvalidArgumentError(f"{what} is not a file")
         with open(path, "rb") as file:
             content = file.read(TLS_FILE_BYTES_MAX + 1)
+    except (FileNotFoundError, NotADirectoryError):
+        hint = unexpanded_hint(os.fspath(path))
+        raise InvalidArgumentError(f"{what} is not a file{hint}") from None
     except OSError as error:
         raise InvalidArgumentError(f"{what} can't be read: {error.strerror}") from error
     if len(content) > TLS_FILE_BYTES_MAX:

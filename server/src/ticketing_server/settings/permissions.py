@@ -59,6 +59,15 @@ def directory_obstacle(path: Path) -> str:
     return _read_only(blocking) or _denied(blocking, advice)
 
 
+def is_present(path: Path) -> bool:
+    """Return whether the path exists. Unlike `Path.exists`, raise OSError if that is unknown."""
+    try:
+        path.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    return True
+
+
 def directory_problem(path: Path, error: OSError) -> str:
     """Return why a call in a data directory has failed, if refused access or a link is why."""
     if error.errno not in _NOT_ALLOWED:

@@ -177,6 +177,14 @@ def test_a_directory_on_the_way_is_named(program: list[str], folder: Path) -> No
         assert (done.returncode, cause in done.stderr) == (2, True), done.stderr
 
 
+def test_a_closed_folder_is_named_on_renewal(program: list[str], folder: Path) -> None:
+    words = ["certificates", str(folder / "closed/tls"), "--host=a"]
+    (folder / "closed").mkdir(0o700)
+    assert run(program, *words).returncode == 0
+    done = run(as_nobody(program), *words, "--renew")
+    assert (done.returncode, "Permission denied" in done.stderr) == (2, True), done.stderr
+
+
 def test_an_unreadable_authority_is_named_on_renewal(program: list[str], folder: Path) -> None:
     words = ["certificates", str(folder), "--host=a"]
     assert run(program, *words).returncode == 0

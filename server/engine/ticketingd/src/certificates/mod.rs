@@ -97,14 +97,19 @@ They are valid until {date}; --renew makes new ones.
 }
 
 fn check_files(folder: &Path, renews: bool) -> Result<(), String> {
-    let exists = |name: &&str| folder.join(name).exists();
-    let missing = Vec::from_iter(AUTHORITY_FILES.into_iter().filter(|name| !exists(name)));
-    let present = Vec::from_iter(
-        AUTHORITY_FILES
-            .into_iter()
-            .chain(ISSUED_FILES)
-            .filter(exists),
-    );
+    let mut present = Vec::new();
+    for name in AUTHORITY_FILES.into_iter().chain(ISSUED_FILES) {
+        let path = folder.join(name);
+        match path.try_exists() {
+            Ok(true) => present.push(name),
+            Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                return Err(format!("{}: {error}", path.display()));
+            }
+            _ => {}
+        }
+    }
+    let mut missing = AUTHORITY_FILES.to_vec();
+    missing.retain(|name| !present.contains(name));
     let folder = folder.display();
     if renews && !missing.is_empty() {
         Err(format!(
