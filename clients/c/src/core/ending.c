@@ -93,19 +93,17 @@ static bool time_out_if_overdue(struct tk_core *core, struct tk_request *request
 }
 
 /*
- * Asks the server to end a wait that has reached the caller's deadline.
+ * Whether a wait is over, but must not be called an outage before it is cancelled.
  *
- * A server counts the wait from the request's latest copy, so after a late copy, its timed_out would
- * come after the overrun. The reply to a cancel proves just as well that the server has queued the
- * request (REQ-BOUND-RESENT).
+ * A server counts the wait from the request's latest copy, so its timeout may not be due yet. Its reply
+ * to the cancel proves just as well that it has queued the request (REQ-BOUND-RESENT).
  */
-static void cancel_late_copy(struct tk_core *core, struct tk_request *request, int64_t now_ns)
+static bool has_overdue_late_copy(const struct tk_core *core, const struct tk_request *request, int64_t now_ns)
 {
+    if (!tk_is_ready(core) || request->ticket || request->is_cancelled)
+        return false;
     bool is_late = request->queued_ns - request->called_ns > TICKETING_CLIENT_LATE_COPY_MS * TK_NS_PER_MS;
-    if (is_late && !request->ticket && !request->is_cancelled) {
-        request->is_cancelled = true;
-        send_cancel(core, request->entry.key, request->lease_ms, request->keys, now_ns);
-    }
+    return is_late && now_ns >= request->timeout_at_ns + OVERRUN_NS;
 }
 
 void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, int64_t now_ns)
@@ -128,9 +126,12 @@ void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, in
         ticketing_error error =
             with_cause(core, tk_error(TICKETING_CONNECTION, "no answer within %lld ms", timeout_ms));
         tk_abort_request(core, request, &error, now_ns);
+    } else if (has_overdue_late_copy(core, request, now_ns)) {
+        request->is_cancelled = true;
+        send_cancel(core, request->entry.key, request->lease_ms, request->keys, now_ns);
+        tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, now_ns + TICKETING_CLIENT_CANCEL_REPLY_MS * TK_NS_PER_MS);
     } else if (!time_out_if_overdue(core, request, now_ns)) {
         tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, request->timeout_at_ns + OVERRUN_NS);
-        cancel_late_copy(core, request, now_ns);
     }
 }
 
@@ -146,7 +147,8 @@ ticketing_error tk_wait_timeout_error(const struct tk_request *request)
  */
 void tk_end_overrun(struct tk_core *core, struct tk_request *request, int64_t now_ns)
 {
-    if (request->alarm.due_ns - OVERRUN_NS == request->timeout_at_ns)
+    bool awaits_cancel = request->is_cancelled && !request->is_settled;
+    if (awaits_cancel || request->alarm.due_ns - OVERRUN_NS == request->timeout_at_ns)
         time_out_if_overdue(core, request, now_ns);
 }
 
@@ -198,7 +200,7 @@ static size_t fail_requests(struct tk_core *core, struct cleanup *cleanups, cons
         next = node->next;
         if (tk_is_cleanup(request))
             continue;
-        if (tk_is_acquire(request) && !request->is_settled && request->send_count > 0)
+        if (tk_is_acquire(request) && !request->is_settled && !request->is_cancelled && request->send_count > 0)
             cleanups[count++] =
                 (struct cleanup){request->entry.key, request->lease_ms, tk_keys_ref(request->keys), NULL};
         if (request->ticket && request->ticket->extending == request)

@@ -46,7 +46,8 @@ class Program:
         elif wait == 0:
             wait_ms, limit_ms = 0, self._reply_timeout_ms
         else:
-            wait_ms, limit_ms = wait, wait + constant("client_wait_overrun_ms")
+            late_ms = constant("client_wait_overrun_ms") + constant("client_cancel_reply_ms")
+            wait_ms, limit_ms = wait, wait + late_ms
         holders = constant("holder_limit_shared") if limit == "shared" else limit
         arguments = (keys, lease, renew, wait_ms, holders)
         self._call("acquire", *arguments, limit_ms=limit_ms, wait_ms=wait_ms)

@@ -106,23 +106,27 @@ module Ticketing
         abort_request(request, nil, now_ns)
       elsif !request.acquire? || request.wait_ms == WAIT_MS_TRY
         abort_request(request, no_reply, now_ns)
+      elsif overdue_late_copy?(request, now_ns)
+        cancel_late_copy(request, now_ns)
       elsif !time_out_if_overdue(request, now_ns)
         @deadlines.set(request, overrun_end_ns(request))
-        cancel_late_copy(request, now_ns)
       end
     end
 
-    # Asks the server to end a wait that has reached the caller's deadline.
+    # Whether a wait is over, but must not be called an outage before it is cancelled.
     #
-    # A server counts the wait from the request's latest copy, so after a late copy, its `timed_out`
-    # would come after the overrun. The reply to a cancel proves just as well that the server has
-    # queued the request (REQ-BOUND-RESENT).
-    def cancel_late_copy(request, now_ns)
-      late = request.queued_ns - request.called_ns > CLIENT_LATE_COPY_MS * NS_PER_MS
-      return if !late || request.ticket || request.cancelled
+    # A server counts the wait from the request's latest copy, so its timeout may not be due yet.
+    # Its reply to the cancel proves just as well that it has queued the request (REQ-BOUND-RESENT).
+    def overdue_late_copy?(request, now_ns)
+      return false if !@link.ready? || request.ticket || request.cancelled
 
+      request.queued_ns - request.called_ns > CLIENT_LATE_COPY_MS * NS_PER_MS && now_ns >= overrun_end_ns(request)
+    end
+
+    def cancel_late_copy(request, now_ns)
       request.cancelled = true
       send_cancel(request, now_ns)
+      @deadlines.set(request, now_ns + (CLIENT_CANCEL_REPLY_MS * NS_PER_MS))
     end
 
     def warn_of_long_wait(request, now_ns)
@@ -163,7 +167,9 @@ module Ticketing
     # other overdue wait is left to its timer, which allows for stalls.
     def end_overruns(now_ns)
       waiting = @requests.in_order.select(&:acquire?) + @tickets.in_order.filter_map(&:acquire)
-      waiting.each { |request| time_out_if_overdue(request, now_ns) if request.due_ns == overrun_end_ns(request) }
+      waiting.reject(&:settled).each do |request|
+        time_out_if_overdue(request, now_ns) if request.cancelled || request.due_ns == overrun_end_ns(request)
+      end
     end
 
     # Called when the servers reject the client's secret. All pending calls fail. Release and cancel
@@ -205,7 +211,7 @@ module Ticketing
     # have reached a server, paired with its id.
     def fail_calls_for_close(error)
       @requests.in_order.reject(&:cleanup?).filter_map do |request|
-        on_a_server = request.acquire? && !request.settled && request.send_count.positive?
+        on_a_server = request.acquire? && !request.settled && !request.cancelled && request.send_count.positive?
         @requests.fail(request, error)
         @requests.withdraw(request)
         [request.id, request] if on_a_server
