@@ -61,6 +61,28 @@ namespace Ticketing.Tests
         }
 
         [Fact]
+        public void EqualSecretsHaveEqualPlaceholders()
+        {
+            var reloaded = new ClientOptions { Secret = new string(Secret), SecretBytes = Bytes.ToArray() };
+            Assert.Equal(options.Secret, reloaded.Secret);
+            Assert.Equal(options.SecretBytes, reloaded.SecretBytes);
+            ExpectBothSecrets(reloaded);
+        }
+
+        [Fact]
+        public void TrimmingAPlaceholderIsRefusedIfItWouldChangeTheSecret()
+        {
+            options.Secret = options.Secret!.Trim();
+            ExpectBothSecrets(options);
+            foreach (var padded in new[] { Secret + "\n", Secret + " ", " " + Secret })
+            {
+                var wrong = new ClientOptions { Secret = padded };
+                wrong.Secret = wrong.Secret!.Trim();
+                Assert.Contains("placeholder", Assert.Throws<TicketingException>(() => new TicketingClient(null, wrong)).Message);
+            }
+        }
+
+        [Fact]
         public void TheTextOfAPlaceholderIsRefused()
         {
             var text = new ClientOptions { Secret = new string(options.Secret) };

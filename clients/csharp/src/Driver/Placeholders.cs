@@ -1,7 +1,7 @@
 using System;
 using System.Runtime.CompilerServices;
+using System.Security.Cryptography;
 using System.Text;
-using System.Threading;
 using Ticketing.Core;
 
 namespace Ticketing.Driver
@@ -15,12 +15,12 @@ namespace Ticketing.Driver
         private const string Start = "(hidden secret ";
 
         private static readonly ConditionalWeakTable<object, object> Secrets = new ConditionalWeakTable<object, object>();
-        private static long count;
+        private static readonly byte[] Key = RandomKey();
 
-        internal static string? Hide(string? secret) => secret?.Length > 0 ? Hide(secret, NewText()) : secret;
+        internal static string? Hide(string? secret) => secret?.Length > 0 ? Hide(secret, Text(secret)) : secret;
 
         internal static byte[]? Hide(byte[]? secret) =>
-            secret?.Length > 0 ? Hide(secret, Encoding.ASCII.GetBytes(NewText())) : secret;
+            secret?.Length > 0 ? Hide(secret, Encoding.ASCII.GetBytes(Text(secret))) : secret;
 
         /// <summary>Returns the secret that a placeholder stands for. Any other value is returned as it is.</summary>
         internal static T? Reveal<T>(T? value) where T : class =>
@@ -30,7 +30,8 @@ namespace Ticketing.Driver
         internal static void RefuseText(byte[] secret)
         {
             if (secret.AsSpan().StartsWith(Encoding.ASCII.GetBytes(Start)))
-                throw Failure.Invalid("the secret is the text of a placeholder from ClientOptions: pass the real secret");
+                throw Failure.Invalid(
+                    "the secret is the text of a placeholder from ClientOptions: pass the real secret, and trim it beforehand");
         }
 
         private static T Hide<T>(T secret, T placeholder) where T : class
@@ -41,7 +42,23 @@ namespace Ticketing.Driver
             return placeholder;
         }
 
-        /// <summary>Numbers the texts, because a program that compares two of them must not miss a new secret.</summary>
-        private static string NewText() => FormattableString.Invariant($"{Start}{Interlocked.Increment(ref count)})");
+        /// <summary>Ends the text with a space if trimming would change the secret. Otherwise <c>Trim()</c> would return
+        /// the placeholder itself, and the client would silently use the untrimmed secret.</summary>
+        private static string Text(string secret) => Text(Encoding.UTF8.GetBytes(secret)) + (secret == secret.Trim() ? "" : " ");
+
+        /// <summary>Gives equal secrets equal texts, because a program may compare them after a reload. The key is
+        /// random, so a reader of the log can't test guesses against the text.</summary>
+        private static string Text(byte[] secret)
+        {
+            using var hmac = new HMACSHA256(Key);
+            return FormattableString.Invariant($"{Start}{BitConverter.ToUInt64(hmac.ComputeHash(secret), 0):x16})");
+        }
+
+        private static byte[] RandomKey()
+        {
+            var key = new byte[32];
+            RandomNumberGenerator.Fill(key);
+            return key;
+        }
     }
 }
