@@ -12,7 +12,7 @@ bool tk_start_openssl(void);
 /* Notes that the exit has come so far that OpenSSL's own handler may run at any moment. */
 void tk_expect_openssl_to_shut_down(void);
 bool tk_may_openssl_shut_down(void);
-/* If this returns true, any other use of OpenSSL may crash, even freeing an object. */
+/* If this returns true, an open connection still works. Any other use of OpenSSL may crash, even freeing an object. */
 bool tk_has_openssl_shut_down(void);
 /* Frees what OpenSSL keeps for the calling thread, which may still use OpenSSL afterwards. */
 void tk_free_openssl_thread_state(void);

@@ -8,7 +8,9 @@
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 static struct tk_identity at_start;
@@ -27,10 +29,27 @@ static bool is_sigpipe_pending(void)
     return sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE) == 1;
 }
 
-/* A log is opened only for writing, or for appending. */
+/*
+ * A log socket, such as that of sd_journal_stream_fd(), is local and can't be read. Nor can a connection
+ * whose peer has sent its whole request, but an accepted socket has its listener's name.
+ */
+static bool is_log_socket(void)
+{
+    struct sockaddr_un name = {0};
+    socklen_t size = sizeof name;
+    char byte;
+    if (getsockname(STDERR_FILENO, (struct sockaddr *)&name, &size) != 0 || name.sun_family != AF_UNIX)
+        return false;
+    bool has_name = name.sun_path[0] != 0 || name.sun_path[1] != 0; /* An abstract name begins with NUL. */
+    return !has_name && recv(STDERR_FILENO, &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 0;
+}
+
+/* A log file is opened only for writing, or for appending. */
 static bool looks_like_data(mode_t type, int flags)
 {
-    return S_ISSOCK(type) || (S_ISREG(type) && (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND));
+    if (S_ISSOCK(type))
+        return !is_log_socket();
+    return S_ISREG(type) && (flags & O_ACCMODE) == O_RDWR && !(flags & O_APPEND);
 }
 
 /*

@@ -42,10 +42,11 @@ target_link_libraries(plugin PRIVATE ticketing)
 add_executable(plugin_host plugin_host.c)
 target_link_libraries(plugin_host PRIVATE ${CMAKE_DL_LIBS})
 
+add_library(pool SHARED pool.c)
 add_executable(exiting_worker exiting_worker.c)
 add_library(worker_plugin MODULE exiting_worker.c)
 foreach(worker exiting_worker worker_plugin)
-  target_link_libraries(${worker} PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
+  target_link_libraries(${worker} PRIVATE ticketing pool Threads::Threads ${CMAKE_DL_LIBS})
   target_compile_definitions(${worker} PRIVATE _GNU_SOURCE)
 endforeach()
 

@@ -63,12 +63,21 @@ TEST(a_worker_keeps_its_lock_while_a_static_pool_joins_it)
                            {tls_settings(), "reconnects"}}));
 }
 
-TEST(a_worker_learns_at_once_that_openssl_has_shut_down_under_its_client)
+TEST(a_worker_keeps_its_lock_while_a_pool_in_another_library_joins_it)
+{
+    CHECK(workers_succeed({{plain_settings(), "library"}, {tls_settings(), "library reconnects"}}));
+}
+
+TEST(a_live_connection_still_releases_after_openssl_has_shut_down)
+{
+    CHECK(workers_succeed({{with_leaks + tls_settings(), "openssl brief"}}));
+}
+
+TEST(a_worker_learns_at_once_that_its_client_cannot_reconnect_without_openssl)
 {
     const std::string settings = with_leaks + tls_settings();
     const Folder folder;
-    CHECK(workers_succeed(
-        {{settings, "openssl loses"}, {"2>" + folder / "errors " + settings, "openssl reconnects loses"}}));
+    CHECK(workers_succeed({{"2>" + folder / "errors " + settings, "openssl reconnects loses"}}));
     folder.run("grep -q 'OpenSSL has shut down' errors");
     tls().server->replace();
 }

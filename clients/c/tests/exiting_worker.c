@@ -4,10 +4,13 @@
  *
  * The variable WORKER has the lease in milliseconds, and any of these words. Its value is also the key.
  *   openssl     the program starts OpenSSL before it creates the client
+ *   library     the pool is in another shared library
+ *   brief       the work ends before a renewal is due
  *   reconnects  the connection ends during the exit
  *   loses       the worker expects to be told of a loss at once, instead of keeping its lock
  */
 #include "check.h"
+#include "pool.h"
 
 #include <dlfcn.h>
 #include <poll.h>
@@ -38,10 +41,10 @@ static bool learns_of_loss(ticketing_client *client, ticketing_ticket *ticket)
            ticketing_connect(NULL, NULL, &new_client, NULL) == TICKETING_CLOSED;
 }
 
-static bool outlasts_lease(ticketing_ticket *ticket)
+static bool keeps_lock(ticketing_ticket *ticket)
 {
-    poll(NULL, 0, (int)ticketing_ticket_lease_ms(ticket) * 6 / 5);
-    return ticketing_release(ticket, NULL) == TICKETING_OK;
+    poll(NULL, 0, has_word("brief") ? 50 : (int)ticketing_ticket_lease_ms(ticket) * 6 / 5);
+    return ticketing_ticket_check(ticket, NULL) == TICKETING_OK && ticketing_release(ticket, NULL) == TICKETING_OK;
 }
 
 static void *work(void *)
@@ -57,7 +60,7 @@ static void *work(void *)
     sem_wait(&is_joining);
     if (has_word("reconnects"))
         shutdown(connection, SHUT_RDWR);
-    has_succeeded = has_word("loses") ? learns_of_loss(client, ticket) : outlasts_lease(ticket);
+    has_succeeded = has_word("loses") ? learns_of_loss(client, ticket) : keeps_lock(ticket);
     ticketing_ticket_free(ticket);
     ticketing_client_free(client);
     return NULL;
@@ -75,7 +78,10 @@ __attribute__((constructor)) static void make_pool(void)
 {
     sem_init(&has_begun, 0, 0);
     sem_init(&is_joining, 0, 0);
-    __cxa_atexit(join_worker, NULL, &__dso_handle);
+    if (has_word("library"))
+        join_in_library_destructor(join_worker);
+    else
+        __cxa_atexit(join_worker, NULL, &__dso_handle);
 }
 
 void use_a_lock(bool)

@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <fstream>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 static Ticket lost_ticket(Client &client)
@@ -144,6 +145,33 @@ TEST(a_daemon_keeps_the_loss_out_of_its_own_socket)
     lose_in_a_daemon([&] { return dup(ends[0]); });
     close(ends[0]);
     CHECK(read(ends[1], &received, 1) == 0);
+    close(ends[1]);
+}
+
+TEST(a_daemon_keeps_the_loss_out_of_its_reply_to_a_peer_that_has_finished_sending)
+{
+    Folder folder;
+    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+    (folder / "socket").copy(address.sun_path, sizeof address.sun_path - 1);
+    const auto *name = reinterpret_cast<const sockaddr *>(&address);
+    int listener = socket(AF_UNIX, SOCK_STREAM, 0), peer = socket(AF_UNIX, SOCK_STREAM, 0);
+    char received;
+    CHECK(bind(listener, name, sizeof address) == 0 && listen(listener, 1) == 0);
+    CHECK(connect(peer, name, sizeof address) == 0 && shutdown(peer, SHUT_WR) == 0);
+    lose_in_a_daemon([&] { return accept(listener, nullptr, nullptr); });
+    CHECK(read(peer, &received, 1) == 0);
+    close(peer);
+    close(listener);
+}
+
+TEST(a_log_socket_like_that_of_the_journal_gets_the_loss)
+{
+    int ends[2];
+    char text[1000] = {};
+    CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, ends) == 0 && shutdown(ends[0], SHUT_RD) == 0);
+    lose_in_a_daemon([&] { return dup2(ends[0], STDERR_FILENO); });
+    close(ends[0]);
+    CHECK(recv(ends[1], text, sizeof text - 1, MSG_DONTWAIT) > 0 && is_one_loss(text));
     close(ends[1]);
 }
 

@@ -1,0 +1,14 @@
+/* A thread pool in a shared library of its own, whose destructor runs after that of Ticketing. */
+#include "pool.h"
+
+#include <stddef.h>
+
+static void (*join_workers)(void *);
+
+void join_in_library_destructor(void (*join)(void *)) { join_workers = join; }
+
+__attribute__((destructor)) static void destroy_pool(void)
+{
+    if (join_workers)
+        join_workers(NULL);
+}
