@@ -129,8 +129,30 @@ def test_values_from_before_a_setting_existed_get_its_default() -> None:
 def test_the_probe_waits_for_peers_as_long_as_the_value_says(seconds: int, tmp_path: Path) -> None:
     # Helm reads a file's numbers as floats.
     (file := tmp_path / "values.yaml").write_text(f"minReadySeconds: {seconds}")
-    probes = probes_of(parse(render("ticketing", "prod", *REQUIRED, "--values", str(file))))
-    assert probes["readinessProbe"] == f"/readyz?wait_for_peers_s={seconds}"
+    documents = parse(render("ticketing", "prod", *REQUIRED, "--values", str(file)))
+    assert probes_of(documents)["readinessProbe"] == f"/readyz?wait_for_peers_s={seconds}"
+    assert readiness_delay_of(documents) == seconds
+
+
+def test_a_new_pod_stays_unready_until_the_clients_dns_has_forgotten_the_old_one() -> None:
+    """CoreDNS keeps an answer for 30 s. A faster rollout leaves a client with no right address."""
+    for documents in (rendered(), parse(MANIFEST.read_text())):
+        assert readiness_delay_of(documents) == 40
+
+
+def test_the_manual_waits_for_pods_longer_than_they_stay_unready() -> None:
+    """`kubectl wait` gives up after 30 s by default."""
+    waits = re.findall(
+        r"kubectl .* wait --for=condition=Ready .*",
+        (CHART.parents[1] / "docs/kubernetes.md").read_text("utf-8"),
+    )
+    assert waits
+    assert all("--timeout 5m" in command for command in waits), waits
+
+
+def readiness_delay_of(documents) -> int:
+    (container,) = spec_of(documents)["template"]["spec"]["containers"]
+    return container["readinessProbe"].get("initialDelaySeconds", 0)
 
 
 def constraint(key: str, when: str) -> list[str]:
