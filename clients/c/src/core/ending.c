@@ -129,7 +129,8 @@ void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, in
     } else if (has_overdue_late_copy(core, request, now_ns)) {
         request->is_cancelled = true;
         send_cancel(core, request->entry.key, request->lease_ms, request->keys, now_ns);
-        tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, now_ns + TICKETING_CLIENT_CANCEL_REPLY_MS * TK_NS_PER_MS);
+        tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST,
+                     now_ns + TICKETING_CLIENT_CANCEL_REPLY_MS * TK_NS_PER_MS);
     } else if (!time_out_if_overdue(core, request, now_ns)) {
         tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, request->timeout_at_ns + OVERRUN_NS);
     }

@@ -84,7 +84,8 @@ final class Replies {
             return; // It was abandoned, and its cancel is on the way.
         }
         if (request.isCancelled) {
-            String text = core.ending.reportTimeout(request, nowNs) + ": no server answered in time";
+            String text =
+                    core.ending.reportTimeout(request, nowNs) + ": no server answered in time";
             core.requests.fail(request, new Failure(Kind.TIMEOUT, text));
         } else {
             core.tickets.granted(request, reply.token(), reply.ms(), nowNs);
