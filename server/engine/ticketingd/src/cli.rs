@@ -376,6 +376,10 @@ fn serve_until_drained<C: Core>(
 where
     Server<C>: EventLoop,
 {
+    if !server.take_over(settings, signals)? {
+        system::notify("STOPPING=1");
+        return Ok(());
+    }
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() {

@@ -30,6 +30,7 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_python
 from tests.programs.servers import ADMIN, CONSOLE, PYTHON, Server, program_name, run
+from tools.testing.private_tmp import private_tmp
 
 SECRET = "0123456789abcdef0123456789abcdef"
 CONSOLE_SCRIPT = (
@@ -431,7 +432,8 @@ def test_localhost_needs_no_ipv6(program: list[str], tmp_path: Path) -> None:
 
     def server_at(listen: str) -> closing[Server]:
         server = Server(program, listen=listen, http_listen="localhost:5228", **more)
-        server.program = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", *program]
+        prepare = f"{private_tmp(hosts, server._folder.name)} && {script}"
+        server.program = ["unshare", "--net", "--mount", "sh", "-c", prepare, "sh", *program]
         return closing(server)
 
     with server_at("localhost:5225") as server:

@@ -8,12 +8,14 @@
 //! full socket can delay it, just as the network can. A late grant is still committed, but its own
 //! lease may have ended, which is what fencing tokens guard against.
 
+mod address_notes;
 mod clients;
 pub mod core;
 mod http;
 pub mod node;
 pub mod os;
 mod reloading;
+mod take_over;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -27,6 +29,7 @@ use ticketing_node::logger::Logger;
 use ticketing_table::table::MS;
 use ticketing_table::trim::TrimSchedule;
 
+use self::address_notes::AddressNotes;
 use self::clients::Clients;
 use self::core::Core;
 use self::http::admin::Admin;
@@ -67,6 +70,8 @@ pub struct Server<C> {
     web: Web,
     /// None if the admin port is closed.
     admin: Option<Box<Admin>>,
+    /// None in a cluster, on port 0, and until the server has taken over its addresses.
+    notes: Option<AddressNotes>,
     /// Asks the thread that watches the secret, access and TLS files to read them at once.
     reload_requests: Sender<()>,
     /// What that thread has found.
@@ -347,6 +352,7 @@ impl<C: Core> Server<C> {
             peer_addresses,
             web,
             admin,
+            notes: None,
             reload_requests,
             file_updates,
             trims: TrimSchedule::default(),
@@ -408,6 +414,7 @@ impl<C: Core> Server<C> {
         {
             dispatcher.remove(handle);
         }
+        self.close_notes();
     }
 
     /// Have the secret, access and TLS files read again.
@@ -468,6 +475,7 @@ impl<C: Core> Server<C> {
 
     /// Serve the HTTP ports, and decide when the next turn is due.
     fn finish_turn(&mut self, now: u64) {
+        self.update_notes();
         self.limit_memory(now);
         self.due_ns = self
             .due_ns

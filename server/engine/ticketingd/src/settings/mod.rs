@@ -14,7 +14,7 @@ pub mod mix_ups;
 mod open_ports;
 pub mod permissions;
 pub mod privileges;
-mod restarts;
+pub mod restarts;
 pub mod secrets;
 pub mod sources;
 pub mod status;
@@ -80,6 +80,9 @@ pub struct Settings {
     pub tls_warnings: Receiver<String>,
     pub allows_plaintext: bool,
     pub data_dir: Option<PathBuf>,
+    pub has_default_dir: bool,
+    /// Whether the server waits if the last one at its address had other data.
+    pub waits_for_notes: bool,
     pub cluster: Option<ClusterSettings>,
     pub failover_grace_ms: u64,
     pub limits: Limits,
@@ -108,11 +111,15 @@ impl Settings {
         status.is_on |= data_dir.is_some();
         restarts::set_restart_grace(given, &listen, data_dir.is_none(), &mut limits);
         let memory = Budget::apply(given, data_dir.is_some(), &mut limits)?;
+        let has_default_dir = data_dir.is_some() && !given.has("data-dir");
+        let declines_pause = given.has("restart-grace") && limits.restart_grace_ms == 0;
         let settings = Settings {
             listen,
             http_listen: http_listen(given)?,
             allows_plaintext: given.number("allow-plaintext")? == 0,
             data_dir,
+            has_default_dir,
+            waits_for_notes: has_default_dir && !declines_pause,
             failover_grace_ms: given.number("failover-grace")?,
             limits,
             long_held_keys: given.key_patterns()?,

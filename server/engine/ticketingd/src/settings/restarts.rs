@@ -24,16 +24,22 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
         return Ok(None);
     }
     let states = state_directories();
-    let (places, used) = match states.first() {
-        Some(state) => (vec![state.join("data")], with_data(&states)),
-        None => {
-            let lasting = listen.iter().filter(|address| is_lasting(address));
-            let places = lasting.map(place).collect::<Checked<Vec<_>>>()?;
-            let mut used = Vec::from_iter(places.iter().filter(|path| has_data(path)).cloned());
-            used.sort();
-            used.dedup();
-            (places, used)
-        }
+    let lasting = listen.iter().filter(|address| is_lasting(address));
+    let own_places = Vec::from_iter(lasting.map(place));
+    let mut used = with_data(&states);
+    let state = states
+        .first()
+        .filter(|_| !used.is_empty() || !is_inherited());
+    if used.is_empty() {
+        // Even a service looks here, because it may have had a wrapper as its main process.
+        let places = own_places.iter().flatten();
+        used.extend(places.filter(|path| has_data(path)).cloned());
+        used.sort();
+        used.dedup();
+    }
+    let places = match state {
+        Some(state) => vec![state.join("data")],
+        None => own_places.into_iter().collect::<Checked<_>>()?,
     };
     let path = match &used[..] {
         [] => &places[0],
@@ -44,6 +50,12 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
             return Err(wrong!("a server's data is in {found}; {CHOICES}"));
         }
     };
+    if !path.exists() && is_emptied(path) {
+        return Err(wrong!(
+            "the server would keep its tickets in {path:?}, but the system empties that folder; \
+             {CHOICES}"
+        ));
+    }
     let mut missing = path.ancestors().take_while(|folder| !folder.is_dir());
     if missing.any(|folder| directory_obstacle(folder).is_some()) {
         return Err(wrong!(
@@ -80,12 +92,33 @@ pub fn unused_data() -> Option<String> {
     ))
 }
 
-fn is_lasting(address: &Address) -> bool {
+/// Whether clients could find a restarted server at this address again.
+pub fn is_lasting(address: &Address) -> bool {
     !matches!(address, Address::Tcp(_, 0))
 }
 
+/// Whether systemd has set its variables for another process, such as a CI agent.
+fn is_inherited() -> bool {
+    std::env::var_os("SYSTEMD_EXEC_PID")
+        .is_some_and(|pid| !pid.is_empty() && pid != *std::process::id().to_string())
+}
+
+/// Whether a new directory would be lost at a reboot, or whenever its service stops.
+fn is_emptied(path: &Path) -> bool {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.into());
+    let nearest = path.ancestors().find_map(|up| up.canonicalize().ok());
+    (directories_in("RUNTIME_DIRECTORY").into_iter())
+        .chain([PathBuf::from("/run")])
+        .flat_map(|folder| folder.canonicalize())
+        .any(|folder| nearest.as_ref().is_some_and(|it| it.starts_with(folder)))
+}
+
 fn state_directories() -> Vec<PathBuf> {
-    std::env::split_paths(&std::env::var_os("STATE_DIRECTORY").unwrap_or_default())
+    directories_in("STATE_DIRECTORY")
+}
+
+fn directories_in(variable: &str) -> Vec<PathBuf> {
+    std::env::split_paths(&std::env::var_os(variable).unwrap_or_default())
         .filter(|path| !path.as_os_str().is_empty())
         .collect()
 }

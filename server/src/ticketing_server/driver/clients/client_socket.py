@@ -258,6 +258,8 @@ class ClientSocket(asyncio.Protocol):
         """Notify the dispatcher that the connection has ended, unless the dispatcher closed it."""
         server = self._server
         server.sockets.pop(self.number, None)
+        if server.on_change is not None:
+            server.on_change()
         if self._linger_timer is not None:
             self._linger_timer.cancel()
         if self._unfed and not self.lingering:

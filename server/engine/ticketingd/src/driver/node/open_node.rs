@@ -27,6 +27,9 @@ use crate::settings::cluster::ClusterSettings;
 use crate::settings::permissions::{directory_obstacle, directory_problem, inode_hint};
 use crate::settings::Settings;
 
+/// Tests that choose free ports leave a default directory for each, so its log starts small.
+const DEFAULT_DIR_FIRST_SEGMENT_BYTES: usize = 256 << 10;
+
 pub struct OpenedNode {
     pub store: Store,
     pub node: ClusterNode<Socket>,
@@ -52,6 +55,10 @@ pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
 
 /// Open a directory's store, and refuse that of a newer release before anything is written to it.
 pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
+    open_with_sizes(directory, Sizes::default())
+}
+
+fn open_with_sizes(directory: Arc<dyn Directory>, sizes: Sizes) -> Result<Opened, OpenError> {
     if directory.has(SETTING_ASIDE_FILE)? {
         return Err(OpenError::Unusable(format!(
             "data directory {} may lack files, because `set-aside` was interrupted. To finish, \
@@ -65,17 +72,12 @@ pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
         "data directory {} is from a newer release. {KEEP_NEWER}",
         directory.label()
     );
-    Store::open_checked(
-        directory,
-        &mut random_u64,
-        Sizes::default(),
-        |restored, file| match file.is_some_and(snapshot_file::is_newer)
-            || restored.entries.iter().any(is_newer)
-        {
+    Store::open_checked(directory, &mut random_u64, sizes, |restored, file| {
+        match file.is_some_and(snapshot_file::is_newer) || restored.entries.iter().any(is_newer) {
             true => Err(OpenError::Unusable(newer)),
             false => Ok(()),
-        },
-    )
+        }
+    })
 }
 
 /// Whether an entry needs a version of the lock table that this release doesn't have.
@@ -100,7 +102,11 @@ pub fn open_node(
 ) -> Result<OpenedNode, OpenError> {
     let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
-    let mut opened = open_store(directory)?;
+    let mut sizes = Sizes::default();
+    if settings.has_default_dir {
+        sizes.first = DEFAULT_DIR_FIRST_SEGMENT_BYTES;
+    }
+    let mut opened = open_with_sizes(directory, sizes)?;
     let succession = stored_succession(&mut opened)?;
     let Opened {
         store,
