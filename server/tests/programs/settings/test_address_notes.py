@@ -39,7 +39,7 @@ def awaited_note(server: Server) -> tuple[Path, float]:
     server.begin()
     line = eventually(lambda: server.logged("other_data| is ready| has started"), "it starts")
     assert " warning other_data " in server.log, line
-    left_s, note = re.findall(r'left_s=(\S+) note=(\S+): ', server.log)[0]
+    left_s, note = re.findall(r"left_s=(\S+) note=(\S+): ", server.log)[0]
     return Path(note), float(left_s)
 
 
@@ -193,7 +193,7 @@ def test_it_serves_while_tmp_hangs(program, tmp_path):
         try:
             with ticketing.sync.connect(server.url) as client:
                 client.acquire("key", wait_timeout=WAIT_S).release()
-            server.logs("other_data .*/tmp doesn't answer")
+            server.logs("other_data: /tmp doesn't answer")
             server.send_signal(signal.SIGTERM)
             server.logs(" info stopped")
         finally:
