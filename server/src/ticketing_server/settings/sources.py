@@ -21,7 +21,7 @@ from ticketing_server.settings.as_written import (
     unwrapped,
     variables,
 )
-from ticketing_server.settings.mix_ups import path_for_secret, secret_for_path
+from ticketing_server.settings.mix_ups import mistaken_for_secret, secret_for_path
 from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import Secret, check_secret
 from ticketing_server.settings.table import BY_NAME, SETTINGS, TlsFiles
@@ -106,7 +106,7 @@ def gather(flags: Mapping[str, Sequence[str]], env: Mapping[str, str]) -> Given:
     given = Given({name: (trimmed(text), by) for name, (text, by) in written.items()}, env)
     _check_variables(given)
     for name in _SECRET_VARIABLES:
-        if problem := path_for_secret(name, env.get(name, "")):
+        if problem := mistaken_for_secret(name, env.get(name, "")):
             raise SettingsError(problem)
     if given.text("data-dir") and (problem := stray_directory(written["data-dir"][0])):
         raise SettingsError(f"{given.called('data-dir')}: {problem}")

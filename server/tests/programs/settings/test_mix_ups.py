@@ -1,4 +1,4 @@
-"""Tests a path in a variable for a secret, and a secret in a variable for a path."""
+"""Tests a path or a placeholder in a variable for a secret, and a secret in one for a path."""
 
 from __future__ import annotations
 
@@ -22,6 +22,9 @@ BASE64 = "/q7Zk/1xN0bTfW3u+Hc9yLd2RmVs8aEo5JgPi4KwBtY="
         ("TICKETING_SECRET", "/run/secrets/x"),
         ("TICKETING_SECRET", '"/not/mounted/x"'),
         ("TICKETING_SECRET", "beside"),
+        ("TICKETING_SECRET", "secrets/client-secret"),
+        ("TICKETING_ADMIN_SECRET", ".config/ticketing_2/admin.txt"),
+        ("TICKETING_CLUSTER_SECRET", "secrets/cluster"),
         ("TICKETING_ADMIN_SECRET", "/etc/Ticketing/AdminSecret"),
         ("TICKETING_ADMIN_SECRET", "${CREDENTIALS_DIRECTORY}/admin"),
         ("TICKETING_CLUSTER_SECRET", "./secrets/cluster"),
@@ -35,9 +38,50 @@ def test_a_path_is_no_secret(program: list[str], variable: str, path: str, tmp_p
     assert path not in done.stderr
 
 
-@pytest.mark.parametrize("secret", [BASE64, "//abc/q7Zk1xN0bTfW3uHc9yLd2RmVs8", "a/" + BASE64])
-def test_a_secret_may_have_slashes(program: list[str], secret: str) -> None:
+@pytest.mark.parametrize(
+    ("variable", "placeholder"),
+    [
+        ("TICKETING_SECRET", "${client_secret:-}"),
+        ("TICKETING_SECRET", "{{ vault.client_secret }}"),
+        ("TICKETING_SECRET", '"$CLIENT_SECRET"'),
+        ("TICKETING_ADMIN_SECRET", "$(ADMIN_SECRET_OF_PROD)"),
+        ("TICKETING_CLUSTER_SECRET", "$K8S_CLUSTER_SECRET"),
+    ],
+)
+def test_a_placeholder_is_no_secret(program: list[str], variable: str, placeholder: str) -> None:
+    done = run(program, *CHECK, **{variable: placeholder})
+    assert done.returncode == 2
+    assert f"{variable} looks like a placeholder" in done.stderr
+    assert f"{variable}_FILE" in done.stderr
+    assert placeholder not in done.stderr
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        BASE64,
+        "//abc/q7Zk1xN0bTfW3uHc9yLd2RmVs8",
+        "a/" + BASE64,
+        "q7zk/1xn0Btfw3u",
+        "q7zk//1xn0btfw3u",
+        "q7zk1xn0btfw3u/",
+        "$Q7ZK1xN0",
+        "$7QZK1XN0",
+        "${q7Zk}1xN0",
+        "q7Zk$(1xN0)",
+        "{q7Zk1xN0}",
+    ],
+)
+def test_a_secret_may_resemble_either(program: list[str], secret: str) -> None:
     assert run(program, *CHECK, TICKETING_SECRET=secret).returncode == 0
+
+
+@pytest.mark.parametrize(
+    "line", ["secrets/client-secret", "${SECRET}", "default:exact {{ client_secret }}"]
+)
+def test_a_secret_in_a_file_is_exempt(program: list[str], line: str, tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text(line)
+    assert run(program, *CHECK, TICKETING_SECRET_FILE=str(tmp_path / "secret")).returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -73,3 +117,9 @@ def test_the_admin_commands_refuse_both(tool: Tool) -> None:
     assert done.returncode == 2
     assert "must be the path of a file" in done.stderr
     assert BASE64 not in done.stderr
+
+
+def test_the_admin_commands_refuse_a_placeholder(tool: Tool) -> None:
+    done = run(tool.command(), *STATUS, TICKETING_ADMIN_SECRET="${THE_ADMIN_SECRET}")
+    assert done.returncode == 2
+    assert "TICKETING_ADMIN_SECRET looks like a placeholder" in done.stderr

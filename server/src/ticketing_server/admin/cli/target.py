@@ -20,7 +20,7 @@ from ticketing_server.settings.as_written import (
     variables,
 )
 from ticketing_server.settings.load import ADMIN_ADDRESS_ENV, ADMIN_SECRET_ENV
-from ticketing_server.settings.mix_ups import path_for_secret, secret_for_path
+from ticketing_server.settings.mix_ups import mistaken_for_secret, secret_for_path
 from ticketing_server.settings.permissions import unreadable
 from ticketing_server.settings.secrets import (
     Secret,
@@ -131,7 +131,7 @@ def _secret(path: Path | None, env: Mapping[str, str]) -> tuple[str, str]:
     name = trimmed(env.get(SECRET_FILE_ENV, ""))
     if path is None and text:
         called = ADMIN_SECRET_ENV
-        if problem := path_for_secret(called, text):
+        if problem := mistaken_for_secret(called, text):
             raise AdminError(problem, USAGE)
     elif path is None and name:
         if problem := secret_for_path(called, name):
