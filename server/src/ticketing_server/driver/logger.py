@@ -21,6 +21,8 @@ LEVELS = {"debug": 10, "info": 20, "warning": 30, "error": 40}
 _PRIORITIES = {"debug": "<7>", "info": "<6>", "warning": "<4>", "error": "<3>"}
 BURST_LINES = 20
 LINES_PER_S = 2.0
+_HIGHER_RATES = {"holder_disconnected": 20.0}
+"""Each `ticketing acquire` ends like a crashed holder, and must not crowd out the real ones."""
 _QUEUE_LINES_MAX = 10_000
 _VALUE_CHARS_MAX = 1_024
 _ESCAPED = re.compile(rb"\\x([0-9a-fA-F]{2})")
@@ -132,7 +134,8 @@ class Logger:
             if allowance is None:
                 allowance = self._allowances[event] = _Allowance(BURST_LINES, now_s)
             passed_s = max(0.0, now_s - allowance.refilled_s)
-            allowance.lines = min(BURST_LINES, allowance.lines + passed_s * LINES_PER_S)
+            lines_per_s = _HIGHER_RATES.get(event, LINES_PER_S)
+            allowance.lines = min(BURST_LINES, allowance.lines + passed_s * lines_per_s)
             allowance.refilled_s = now_s
             if allowance.lines < 1:
                 allowance.suppressed += 1

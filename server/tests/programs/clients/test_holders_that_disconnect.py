@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import socket
 import struct
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -100,8 +101,18 @@ def test_a_shutdown_logs_its_holders_within_the_rate_limit(
         for number in range(1, 101):
             stack.enter_context(connect(server, number)).hold(b"key-%d" % number)
         lines = whole_log(server)
-    assert 20 <= len(lines) < 50
+    assert 20 <= len(lines) < 100
     assert all({"reason=drained", "tickets=1"} < set(line.split()) for line in lines)
+
+
+@pytest.mark.slow
+def test_twenty_holders_a_second_are_all_logged(program: list[str]) -> None:
+    with Server(program) as server:
+        for number in range(1, 51):
+            with connect(server, number) as holder:
+                holder.hold(b"key-%d" % number)
+            time.sleep(1 / 20)
+        assert len(whole_log(server)) == 50
 
 
 @pytest.mark.slow
