@@ -7,6 +7,7 @@ import ipaddress
 import socket
 import sys
 from dataclasses import dataclass
+from urllib.parse import quote
 
 _PATH_BYTES_MAX = 107 if sys.platform == "linux" else 103
 
@@ -63,6 +64,10 @@ class Address:
         except ValueError:
             return not self.is_unix
         return False
+
+    def for_grpc(self) -> str:
+        """Return the address for gRPC, which reads a socket's path as a URI."""
+        return f"unix:{quote(self.path, safe='')}" if self.is_unix else str(self)
 
     def __str__(self) -> str:
         """Return the address in the format that `parse_address` reads."""

@@ -20,6 +20,8 @@ if sys.platform != "win32":
 
 _NOT_ALLOWED = frozenset((errno.EACCES, errno.EPERM, errno.EROFS))
 """The errors that missing permissions or a read-only file system cause."""
+_IN_THE_WAY = frozenset((errno.EACCES, errno.EPERM, errno.ENOENT, errno.ENOTDIR, errno.EADDRINUSE))
+"""The errors of a Unix socket whose cause may be a file or a directory."""
 _READ_WRITE = os.R_OK | os.W_OK
 
 
@@ -57,6 +59,28 @@ def directory_obstacle(path: Path) -> str:
     else:
         advice = f"if that is the server's user, then as root, run: chown {flag}{user} {folder}"
     return _read_only(blocking) or _denied(blocking, advice)
+
+
+def socket_obstacle(path: Path, error: OSError) -> str:
+    """Return what keeps a server from making a Unix socket, or nothing if `error` says it all."""
+    if error.errno not in _IN_THE_WAY:
+        return ""
+    if (closed := _closed_parent(path)) is not None:
+        return _denied(closed, "give that user access to it")
+    if not os.path.isdir(path.parent):
+        return f"there is no directory {path.parent}; create it, or choose another path"
+    if os.path.lexists(path) and not path.is_socket():
+        return "a file that isn't a socket is in the way; remove it, or choose another path"
+    is_denied = isinstance(error, PermissionError)
+    if is_denied and not os.access(path.parent, os.W_OK):
+        return _denied(path.parent, "give that user access to it")
+    # Without write access, the server can't find out whether the socket is in use.
+    if path.is_socket() and (is_denied or not os.access(path, os.W_OK)):
+        return (
+            f"{os.strerror(errno.EACCES)} {_for_user('the socket', path)}; if no server uses it,"
+            " remove it, or choose another path"
+        )
+    return ""
 
 
 def is_present(path: Path) -> bool:

@@ -11,6 +11,7 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -259,3 +260,29 @@ def test_a_new_directory(program: list[str], folder: Path, name: str) -> None:
         # An image is checked without its volume.
         done = check(prefixed, {"data-dir": str(parent / name)})
         assert (done.returncode, cause in done.stderr) == (0, True), done.stderr
+
+
+@pytest.mark.parametrize(
+    ("folder_mode", "socket_mode", "cause"),
+    [
+        (0o1777, 0o600, "(the socket belongs to root:root and has mode 600); if no server uses"),
+        (0o1777, 0o666, "(the socket belongs to root:root and has mode 666); if no server uses"),
+        (0o755, None, "(the directory {folder} belongs to root:root and has mode 755); give"),
+        (0o700, None, "(the directory {folder} belongs to root:root and has mode 700); give"),
+    ],
+    ids=["closed-socket", "open-socket", "unwritable-folder", "closed-folder"],
+)
+def test_an_admin_socket_that_is_not_allowed(
+    program: list[str], folder: Path, folder_mode: int, socket_mode: int | None, cause: str
+) -> None:
+    os.chown(folder, 0, 0)
+    folder.chmod(folder_mode)
+    path = folder / "admin"
+    if socket_mode is not None:
+        with socket.socket(socket.AF_UNIX) as dead:
+            dead.bind(str(path))
+        path.chmod(socket_mode)
+    words = ("--listen=127.0.0.1:0", "--http-listen=off", "--data-dir=off", "--check")
+    done = run(as_nobody(program), *words, f"--admin-listen=unix:{path}")
+    assert done.returncode == 3
+    assert f"Permission denied for the user nobody {cause.format(folder=folder)}" in done.stderr

@@ -1,15 +1,17 @@
-"""Tests the limit on the length of a Unix socket's path."""
+"""Tests the paths of Unix sockets: their length, their characters, and what is in their way."""
 
 from __future__ import annotations
 
+import os
 import sys
+from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
 from ticketing_server.admin.cli.errors import USAGE
 
-from tests.programs.admin_tool import Tool
-from tests.programs.servers import run
+from tests.programs.admin_tool import Tool, at
+from tests.programs.servers import Server, run
 
 LIMIT = 107 if sys.platform == "linux" else 103
 TOO_LONG = "unix:/é" + "x" * (LIMIT - 2)
@@ -36,3 +38,37 @@ def test_the_longest_path_works(program: list[str]) -> None:
         path = f"{folder}/".ljust(LIMIT, "x")
         done = run(program, "--listen", f"unix:{path}", "--http-listen", "off", "--check")
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.parametrize("name", ["a%41", "a?b#c", "a b%zzé", "%" * 80])
+def test_the_admin_socket_has_exactly_its_name(program: list[str], tool: Tool, name: str) -> None:
+    with (
+        TemporaryDirectory(dir="/tmp") as folder,
+        Server(program, admin_listen=f"unix:{folder}/{name}") as server,
+    ):
+        assert os.listdir(folder) == [name]
+        assert tool.from_json("status", *at(server))["tickets"] == 0
+
+
+@pytest.mark.parametrize("flag", ["--listen", "--admin-listen"])
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [
+        ("file", "a file that isn't a socket is in the way"),
+        ("link", "a file that isn't a socket is in the way"),
+        ("missing/socket", "there is no directory {folder}/missing; create it"),
+        ("file/socket", "there is no directory {folder}/file; create it"),
+    ],
+)
+def test_the_server_names_what_is_in_the_way(
+    program: list[str], flag: str, name: str, cause: str
+) -> None:
+    with TemporaryDirectory(dir="/tmp") as folder:
+        Path(folder, "file").write_text("kept")
+        Path(folder, "link").symlink_to("nowhere")
+        flags = {"--listen": "127.0.0.1:0", flag: f"unix:{folder}/{name}"}
+        words = map("=".join, flags.items())
+        done = run(program, *words, "--data-dir=off", "--http-listen=off", "--check")
+        assert Path(folder, "file").read_text() == "kept"
+    assert done.returncode == 3
+    assert f"{flag} {flags[flag]}: {cause.format(folder=folder)}" in done.stderr

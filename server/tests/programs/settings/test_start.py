@@ -134,9 +134,7 @@ class TestExitCodes:
         done = run(program, "--listen", f"unix:{path}", "--http-listen", "off", "--check")
         assert done.returncode == 3
         (said,) = done.stderr.splitlines()
-        assert said.replace(IN_USE_IN_MUSL, IN_USE).startswith(
-            f"{program_name(program)}: --listen unix:{path}: {IN_USE}"
-        )
+        assert said.startswith(f"{program_name(program)}: --listen unix:{path}: a file that")
 
     def test_3_for_a_name_that_does_not_resolve(self, program: list[str]) -> None:
         done = run(

@@ -6,7 +6,7 @@ use std::path::Path;
 use ticketing_node::explain;
 
 #[cfg(unix)]
-pub use self::unix::{directory_obstacle, is_public};
+pub use self::unix::{directory_obstacle, is_public, socket_obstacle};
 #[cfg(unix)]
 use self::unix::{for_this_user, lacks_inodes, who_may_read};
 
@@ -65,6 +65,11 @@ pub fn directory_obstacle(_: &Path) -> Option<String> {
 }
 
 #[cfg(not(unix))]
+pub fn socket_obstacle(_: &Path, _: &io::Error) -> Option<String> {
+    None
+}
+
+#[cfg(not(unix))]
 pub fn is_public(_: &Path) -> bool {
     false
 }
@@ -81,7 +86,8 @@ fn who_may_read(_: &Path) -> String {
 
 #[cfg(unix)]
 mod unix {
-    use std::os::unix::fs::MetadataExt;
+    use std::io::{self, ErrorKind};
+    use std::os::unix::fs::{FileTypeExt, MetadataExt};
     use std::path::{Path, PathBuf};
 
     use rustix::fs::{access, statvfs, Access, StatVfsMountFlags};
@@ -152,6 +158,43 @@ mod unix {
             ),
         };
         read_only(&blocking).or_else(|| Some(denied(&blocking, &advice)))
+    }
+
+    /// Return what keeps a server from making a Unix socket, or None if `error` says it all.
+    pub fn socket_obstacle(path: &Path, error: &io::Error) -> Option<String> {
+        let is_denied = match error.kind() {
+            ErrorKind::PermissionDenied => true,
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::AddrInUse => false,
+            _ => return None,
+        };
+        if let Some(closed) = closed_parent(path, LINKS_MAX) {
+            return Some(denied(&closed, GIVE_ACCESS));
+        }
+        let parent = path.parent()?;
+        if !parent.is_dir() {
+            return Some(format!(
+                "there is no directory {}; create it, or choose another path",
+                parent.display()
+            ));
+        }
+        let is_socket = path
+            .metadata()
+            .is_ok_and(|found| found.file_type().is_socket());
+        if path.symlink_metadata().is_ok() && !is_socket {
+            let text =
+                "a file that isn't a socket is in the way; remove it, or choose another path";
+            return Some(text.into());
+        }
+        if is_denied && access(parent, Access::WRITE_OK).is_err() {
+            return Some(denied(parent, GIVE_ACCESS));
+        }
+        // Without write access, the server can't find out whether the socket is in use.
+        (is_socket && (is_denied || access(path, Access::WRITE_OK).is_err())).then(|| {
+            format!(
+                "Permission denied{}; if no server uses it, remove it, or choose another path",
+                for_user("the socket", path)
+            )
+        })
     }
 
     /// Return the access that a server needs. It replaces other files instead of changing them.

@@ -26,7 +26,7 @@ class OverGrpc:
         self._target = target
         self._pems = pems
         self._metadata = (bearer(target.secret),) if target.secret else ()
-        where = str(target.address)
+        where = target.address.for_grpc()
         options: list[tuple[str, int | str]] = []
         if target.address.is_loopback:
             # A proxy would connect to its own machine, and would see a secret that has no TLS.

@@ -6,8 +6,6 @@ This is the only server module that imports gRPC, and it is loaded only if `--ad
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import errno
 import os
 import re
 import socket
@@ -27,7 +25,7 @@ from ticketing_server.admin.guard import OPEN_METHOD, Guard
 from ticketing_server.admin.service.actions import Refusal
 from ticketing_server.admin.service.host import Host
 from ticketing_server.admin.service.rpcs import AdminService
-from ticketing_server.driver.clients.sockets import BindError, bind_all, is_abandoned
+from ticketing_server.driver.clients.sockets import BindError, bind_all, bind_unix
 from ticketing_server.driver.threads import REFUSED, can_start_threads
 from ticketing_server.settings.addresses import Address
 from ticketing_server.settings.secrets import Secret
@@ -314,8 +312,8 @@ def _peer(context: _Context) -> str:
 def _try_bind(address: Address) -> None:
     """Check that the address can be bound. If not, raise an OSError with the reason."""
     if address.is_unix:
-        if os.path.exists(address.path) and not is_abandoned(address.path):
-            raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE))
+        with bind_unix(address.path):
+            os.unlink(address.path)
         return
     infos = socket.getaddrinfo(
         address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -329,11 +327,9 @@ def _bind_unix(server: grpc.aio.Server, address: Address) -> Address:
 
     This matters because file permissions may be the only access control on the socket.
     """
-    with contextlib.suppress(FileNotFoundError):
-        os.unlink(address.path)
     before = os.umask(0o177)
     try:
-        server.add_insecure_port(str(address))
+        server.add_insecure_port(address.for_grpc())
     finally:
         os.umask(before)
     return address

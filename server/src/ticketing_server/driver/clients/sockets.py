@@ -12,12 +12,14 @@ import stat
 import struct
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any, Literal
 
 from ticketing_server.dispatcher.interface import Peer
 from ticketing_server.driver.socket_options import set_optional
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.settings.addresses import Address
+from ticketing_server.settings.permissions import socket_obstacle
 
 _BACKLOG = 4096
 _SO_MEMINFO = 55
@@ -33,7 +35,8 @@ class BindError(Exception):
 
     def __init__(self, setting: str, address: Address, error: OSError) -> None:
         """`setting` is the name of the flag that gave the address, without the dashes."""
-        super().__init__(f"--{setting} {address}: {error.strerror}")
+        obstacle = socket_obstacle(Path(address.path), error) if address.is_unix else ""
+        super().__init__(f"--{setting} {address}: {obstacle or error.strerror}")
         self.setting = setting
         self.is_taken = error.errno == errno.EADDRINUSE
 
@@ -90,7 +93,7 @@ def _path_id(path: str) -> tuple[int, int] | None:
 async def bind(loop: asyncio.AbstractEventLoop, address: Address) -> list[socket.socket]:
     """Listen on a Unix socket, or on every address that a host name resolves to."""
     if address.is_unix:
-        return [_bind_unix(address.path)]
+        return [bind_unix(address.path)]
     infos = await loop.getaddrinfo(
         address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
@@ -132,7 +135,8 @@ def _bind_tcp(listening: socket.socket, where: Any) -> socket.socket:
     return listening
 
 
-def _bind_unix(path: str) -> socket.socket:
+def bind_unix(path: str) -> socket.socket:
+    """Listen at `path`, and replace a socket there on which nobody listens."""
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         listening.setblocking(False)

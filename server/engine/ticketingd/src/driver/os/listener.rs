@@ -10,6 +10,7 @@ use socket2::{Domain, Socket, Type};
 use super::shortage;
 use super::socket::Stream;
 use crate::failure::{lacks_descriptors, Failure};
+use crate::settings::permissions::socket_obstacle;
 use crate::settings::values::Address;
 
 const TRY_PORT_0: &str = "\n  port 0 picks a free port";
@@ -74,10 +75,15 @@ impl Listener {
             listeners.extend(Listener::bind(address, is_private).map_err(|error| {
                 let is_taken = error.kind() == ErrorKind::AddrInUse && !address.is_unix();
                 let advice = if is_taken { advice } else { "" };
+                let obstacle = match address {
+                    Address::Unix(path) => socket_obstacle(path.as_ref(), &error),
+                    Address::Tcp(..) => None,
+                };
+                let cause = obstacle.unwrap_or_else(|| error.to_string());
                 Failure::caused_by(
                     &error,
                     Failure::Bind,
-                    format!("{flag} {address}: {error}{advice}"),
+                    format!("{flag} {address}: {cause}{advice}"),
                 )
             })?);
         }
