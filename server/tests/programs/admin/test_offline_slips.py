@@ -108,8 +108,10 @@ def test_a_compressed_backup_is_named_as_such(tool: Tool, tmp_path: Path) -> Non
         ('cat "$BACKUP" /dev/zero | "$@" -', "damaged"),
         ('cat "$BACKUP" > file; truncate -s 4G file; "$@" file', "damaged"),
         ('cat header > file; truncate -s 4G file; "$@" - < file', "damaged"),
+        ('cat header /dev/zero | "$@" -', "from a pipe can have at most 4 GiB"),
+        ('cat header /dev/zero | "$@" /dev/stdin', "from a pipe can have at most 4 GiB"),
     ],
-    ids=["device", "pipe", "file", "endless-tail", "long-tail", "wrong-size"],
+    ids=["device", "pipe", "file", "endless-tail", "long-tail", "wrong-size", "huge", "named"],
 )
 def test_a_huge_file_is_refused_by_its_beginning(
     tool: Tool, script: str, cause: str, tmp_path: Path
