@@ -288,5 +288,6 @@ pub fn sizes<'py>(table: &PyTable, py: Python<'py>) -> PyResult<Bound<'py, PyDic
     }
     sizes.set_item("first_token", table.first_token)?;
     sizes.set_item("next_token", u128::from(table.last_token) + 1)?;
+    sizes.set_item("next_join", table.next_join)?;
     Ok(sizes)
 }

@@ -392,7 +392,7 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 10;
+    const INTERFACE: u32 = 11;
 
     #[pymodule_export]
     use super::inspect::{

@@ -221,12 +221,16 @@ class ListTicketsResponse(_Message):
     state: AppliedState
     tickets: MutableSequence[Ticket]
     next_after: int
+    newest: int
+    run_id: int
     def __init__(
         self,
         *,
         state: AppliedState | None = ...,
         tickets: Iterable[Ticket] | None = ...,
         next_after: int | None = ...,
+        newest: int | None = ...,
+        run_id: int | None = ...,
     ) -> None: ...
 
 class ListWaitersRequest(_Message):
@@ -245,12 +249,16 @@ class ListWaitersResponse(_Message):
     state: AppliedState
     waiters: MutableSequence[Waiter]
     next_after: int
+    newest: int
+    run_id: int
     def __init__(
         self,
         *,
         state: AppliedState | None = ...,
         waiters: Iterable[Waiter] | None = ...,
         next_after: int | None = ...,
+        newest: int | None = ...,
+        run_id: int | None = ...,
     ) -> None: ...
 
 class ForceReleaseRequest(_Message):

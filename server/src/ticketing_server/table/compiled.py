@@ -22,7 +22,7 @@ from ticketing_server.table.interface import (
 from ticketing_server.table.link import Link
 from ticketing_server.table.reports import Event, Histogram, TableCounts
 
-INTERFACE = 10
+INTERFACE = 11
 """The `ticketing-engine` interface version that this module expects.
 
 Increment it whenever the interface or a lock table rule changes. Otherwise, a node with an older
@@ -203,6 +203,10 @@ class CompiledTable:
     @property
     def next_token(self) -> int:
         return int(self._library.sizes(self._core)["next_token"])
+
+    @property
+    def next_join(self) -> int:
+        return int(self._library.sizes(self._core)["next_join"])
 
     @property
     def held_keys(self) -> int:

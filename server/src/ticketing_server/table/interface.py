@@ -235,6 +235,10 @@ class Table(Protocol):
         """The next fencing token to be issued."""
 
     @property
+    def next_join(self) -> int:
+        """The join number of the next waiter."""
+
+    @property
     def held_keys(self) -> int:
         """The number of held keys. Unlike `counts`, which visits every queue, this is cheap."""
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import ticketing.sync
 from ticketing_conformance.polling import WAIT_S
+from ticketing_server.admin.cli.errors import REFUSED
 from ticketing_server.cluster import snapshot_file
 
 from tests.patience import wait_until_ready
@@ -52,3 +53,17 @@ def test_the_ticket_is_listed(tool: Tool, server: Server, token: int) -> None:
 def test_the_ticket_can_be_released(tool: Tool, server: Server, token: int) -> None:
     tool.output("force-release", "held", str(token), *at(server))
     assert str(token) not in tool.output("tickets", *at(server))
+
+
+@pytest.mark.parametrize("command", ["tickets", "force-release held {token}"])
+def test_the_ticket_is_not_denied_if_the_log_takes_too_long(
+    program: list[str], tool: Tool, token: int, command: str, tmp_path: Path
+) -> None:
+    server = Server(program, data_dir=str(tmp_path / "data"), **ADMIN)
+    faults = SystemFaults(tmp_path / "faults", server)
+    faults.delay_syncs(1)
+    with server:
+        faults.delay_syncs(3600)
+        said = tool.refusal(REFUSED, *command.format(token=token).split(), *at(server))
+        server.kill()
+    assert "hasn't applied its log since it started" in said

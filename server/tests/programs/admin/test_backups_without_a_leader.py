@@ -1,4 +1,4 @@
-"""Tests what `snapshot` does on a node that has no leader, can't follow it, or has just started."""
+"""Tests backups and lists on a node that has no leader, can't follow it, or has just started."""
 
 from __future__ import annotations
 
@@ -63,6 +63,33 @@ def test_a_restarted_node_refuses_until_it_has_had_a_leader(
         wait_until_ready(cluster.nodes[2])
         assert tool.captured("snapshot", str(tmp_path / name), *at(cluster.nodes[2]))[0] == DONE
         assert tickets_in(tmp_path / name) == 1
+
+
+def test_a_restarted_node_lists_nothing_until_it_has_had_a_leader(
+    tool: Tool, cluster: Cluster
+) -> None:
+    for node in cluster.nodes:
+        node.kill()
+    cluster.launch(2)
+    where = at(cluster.nodes[2])
+    for command in (
+        "tickets",
+        "tickets --all --json",
+        "tickets --stuck",
+        "tickets --key held",
+        "waiters --all",
+        "release-prefix held --yes",
+    ):
+        assert "hasn't caught up with a leader" in tool.refusal(REFUSED, *command.split(), *where)
+
+    cluster.launch(0, 1)
+    give_lead(cluster, 0)
+    assert len(tool.from_json("tickets", "--all", *where)["tickets"]) == 1
+    # Its list may be old without a leader, but it is the best one left.
+    cluster.kill(0)
+    cluster.kill(1)
+    eventually(lambda: not tool.from_json("status", *where)["state"]["leader"], "it has no leader")
+    assert len(tool.from_json("tickets", "--all", *where)["tickets"]) == 1
 
 
 def test_a_node_that_has_lost_its_leader_warns(

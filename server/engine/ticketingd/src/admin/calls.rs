@@ -1,6 +1,7 @@
 //! Carries out the admin calls in bounded steps: checks each request, logs actions, and answers.
 
 use std::sync::mpsc::TryRecvError;
+use std::sync::LazyLock;
 
 use prost::Message;
 use ticketing_node::dispatcher::Mode;
@@ -16,6 +17,7 @@ use super::response::Response;
 use super::walk::{scan, Walk};
 use super::{answers, Code, Refusal};
 use crate::backend::{Backend, SnapshotWaiter};
+use crate::driver::os::system::random;
 use crate::settings::as_written::for_shell;
 
 pub const REASON_CHARS_MAX: usize = 200;
@@ -28,6 +30,9 @@ const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it s
 const LOG_NOT_APPLIED: &str =
     "this server hasn't applied its log since it started, so its backup could lack tickets; \
      try again, or see the server's log";
+
+/// Tells this process from the one before a restart.
+static RUN_ID: LazyLock<u64> = LazyLock::new(|| u64::from_ne_bytes(random()));
 
 /// The server that a call acts on, just after its core has ended a turn.
 pub struct Host<'a, C> {
@@ -174,6 +179,7 @@ impl Call {
                 let mut walk = Walk::new(checked_key(key)?, after, table.last_token, limit);
                 walk.prefix = checked_key(prefix)?;
                 walk.only_stuck = stuck;
+                expect_current(host)?;
                 self.use_bookmark(&mut walk, table.tickets.len());
                 State::Tickets(walk)
             }
@@ -181,6 +187,7 @@ impl Call {
                 let pb::ListWaitersRequest { key, after, limit } = self.decode()?;
                 let newest = table.next_join.saturating_sub(1);
                 let mut walk = Walk::new(checked_key(key)?, after, newest, limit);
+                expect_current(host)?;
                 self.use_bookmark(&mut walk, table.waiters.len());
                 State::Waiters(walk)
             }
@@ -240,6 +247,7 @@ impl Call {
             );
         }
         expect_leader(&host.state(), "end tickets")?;
+        expect_current(host)?;
         let table = host.core.view().table();
         let number =
             holder(table, &key, token).ok_or_else(|| no_such_ticket(table, &key, token.into()))?;
@@ -342,6 +350,8 @@ impl Call {
                     state: Some(host.state()),
                     tickets,
                     next_after,
+                    newest: Some(walk.newest),
+                    run_id: *RUN_ID,
                 })
             }),
             State::Waiters(walk) => walk.waiters(table, waiter).map(|(waiters, next_after)| {
@@ -349,6 +359,8 @@ impl Call {
                     state: Some(host.state()),
                     waiters,
                     next_after,
+                    newest: Some(walk.newest),
+                    run_id: *RUN_ID,
                 })
             }),
             State::Releasing { key, before, .. } if holder(table, key, before.token).is_none() => {
@@ -405,6 +417,23 @@ impl Call {
 
 fn done(message: impl Message) -> Progress {
     Progress::Done(Response::message(&message))
+}
+
+/// Refuse if the lock table may lack tickets from before the node's start.
+fn expect_current(host: &Host<impl Backend>) -> Result<(), Refusal> {
+    if host.core.has_been_current() {
+        return Ok(());
+    }
+    Err(Code::Aborted.because(match host.state().role() {
+        Role::Alone => {
+            "this server hasn't applied its log since it started, so it may not know all tickets \
+             and waiters; try again, or see the server's log"
+        }
+        _ => {
+            "this node hasn't caught up with a leader since it started, so it may not know all \
+             tickets and waiters; wait, or use another node"
+        }
+    }))
 }
 
 fn expect_leader(state: &pb::AppliedState, what: &str) -> Result<(), Refusal> {

@@ -242,6 +242,10 @@ pub struct ListTicketsResponse {
     pub tickets: Vec<Ticket>,
     #[prost(uint64, optional, tag = "3")]
     pub next_after: Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub newest: Option<u64>,
+    #[prost(fixed64, tag = "5")]
+    pub run_id: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -262,6 +266,10 @@ pub struct ListWaitersResponse {
     pub waiters: Vec<Waiter>,
     #[prost(uint64, optional, tag = "3")]
     pub next_after: Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub newest: Option<u64>,
+    #[prost(fixed64, tag = "5")]
+    pub run_id: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -38,7 +38,7 @@ pub struct Walk<T> {
     pub(super) after: u64,
     /// Items that are newer than the walk are left out. The scan could find one of them but miss an
     /// older one, which the next page would then skip too.
-    newest: u64,
+    pub(super) newest: u64,
     limit: usize,
     /// How many items the scan keeps. It is above `limit`, to show whether another page follows.
     wanted: usize,

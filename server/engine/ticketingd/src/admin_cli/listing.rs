@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::error::Error;
+use super::error::{Error, Exit};
 use super::options::Options;
 use super::print;
 use super::tables::{state_json, state_line, Listed};
@@ -13,29 +13,68 @@ const DEFAULT_LIMIT: u64 = 100;
 const PAGE_MAX: u64 = 5000;
 pub const PREFIX_HINT: &str =
     "nothing was found; if the client has a key prefix, put it before the key\n";
+const RESTARTED: &str = "the list is incomplete, because the server has restarted or another one \
+                         has answered; run the command again";
 
 pub struct Page<T> {
     pub state: Option<AppliedState>,
     pub items: Vec<T>,
     /// Where the next page begins, if there may be one.
     pub after: Option<u64>,
+    /// The highest token or join number so far, if the server reports it.
+    pub newest: Option<u64>,
+    /// Changes when the server restarts.
+    pub run_id: u64,
 }
 
-/// Fetch pages until there are enough items or no more pages. The state is that of the first page.
-pub fn collect<T>(
-    page: impl Fn(u64, u32) -> Result<Page<T>, Error>,
-    after: u64,
-    wanted: u64,
-) -> Result<Page<T>, Error> {
-    let mut all = page(after, wanted.min(PAGE_MAX) as u32)?;
-    while let (Some(after), missing @ 1..) =
-        (all.after, wanted.saturating_sub(all.items.len() as u64))
-    {
-        let next = page(after, missing.min(PAGE_MAX) as u32)?;
-        all.items.extend(next.items);
-        all.after = next.after;
+/// The items that existed when the first page was made, all from one run of one server.
+pub struct Listing<F> {
+    page: F,
+    /// The first page's `run_id` and `newest`.
+    first: Option<(u64, Option<u64>)>,
+}
+
+impl<T: Listed, F: Fn(u64, u32) -> Result<Page<T>, Error>> Listing<F> {
+    /// `page` fetches a page, given its `after` and its limit.
+    pub fn new(page: F) -> Self {
+        Listing { page, first: None }
     }
-    Ok(all)
+
+    /// Fetch pages until there are enough items or no more pages. The state is that of the first of
+    /// these pages.
+    pub fn collect(&mut self, after: u64, wanted: u64) -> Result<Page<T>, Error> {
+        let resume = self.first.map(|_| after);
+        let mut all = self.fetch(after, wanted, resume)?;
+        while let (Some(after), missing @ 1..) =
+            (all.after, wanted.saturating_sub(all.items.len() as u64))
+        {
+            let next = self.fetch(after, missing, resume)?;
+            all.items.extend(next.items);
+            all.after = next.after;
+        }
+        Ok(all)
+    }
+
+    /// `resume` is where the part that the caller already has ends, if it has one.
+    fn fetch(&mut self, after: u64, wanted: u64, resume: Option<u64>) -> Result<Page<T>, Error> {
+        let mut page =
+            (self.page)(after, wanted.min(PAGE_MAX) as u32).map_err(|error| match resume {
+                Some(resume) => error.exit.because(format!(
+                    "the list is incomplete, and goes on with --after {resume}: {}",
+                    error.text
+                )),
+                None => error,
+            })?;
+        let (run_id, newest) = *self.first.get_or_insert((page.run_id, page.newest));
+        if page.run_id != run_id {
+            return Err(Exit::Refused.because(RESTARTED));
+        }
+        if let Some(newest) = newest {
+            page.items.retain(|item| item.number() <= newest);
+            page.after.take_if(|after| *after >= newest);
+        }
+        Ok(page)
+    }
 }
 
 /// Print a list in parts of `PAGE_MAX` items, and return its end. Without that end, neither a long
@@ -49,7 +88,8 @@ pub fn list<T: Listed>(
     } else {
         options.limit.unwrap_or(DEFAULT_LIMIT)
     };
-    let mut part = collect(&page, options.after, wanted.min(PAGE_MAX))?;
+    let mut listing = Listing::new(page);
+    let mut part = listing.collect(options.after, wanted.min(PAGE_MAX))?;
     let is_long = wanted > PAGE_MAX && part.after.is_some();
     let mut count = 0;
     loop {
@@ -63,12 +103,7 @@ pub fn list<T: Listed>(
         let Some(after) = part.after.filter(|_| has_reader && count < wanted) else {
             break;
         };
-        part = collect(&page, after, (wanted - count).min(PAGE_MAX)).map_err(|error| {
-            error.exit.because(format!(
-                "the list is incomplete, and goes on with --after {after}: {}",
-                error.text
-            ))
-        })?;
+        part = listing.collect(after, (wanted - count).min(PAGE_MAX))?;
     }
     Ok(match part.after {
         after if options.json => {

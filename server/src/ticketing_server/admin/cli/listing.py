@@ -12,11 +12,15 @@ from typing import Generic, TypeVar
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import output, tables
-from ticketing_server.admin.cli.errors import AdminError
+from ticketing_server.admin.cli.errors import REFUSED, AdminError
 
 PAGE_MAX = 5_000
 PREFIX_HINT = "nothing was found; if the client has a key prefix, put it before the key\n"
-_Item = TypeVar("_Item")
+_RESTARTED = (
+    "the list is incomplete, because the server has restarted or another one has answered; run the"
+    " command again"
+)
+_Item = TypeVar("_Item", bound=pb.Ticket | pb.Waiter)
 
 
 @dataclass
@@ -27,21 +31,65 @@ class Page(Generic[_Item]):
     items: list[_Item]
     after: int | None
     """Where the next page begins, if there may be one."""
+    newest: int | None
+    """The highest token or join number so far, if the server reports it."""
+    run_id: int
+    """Changes when the server restarts."""
 
 
-def collect(
-    page: Callable[[int, int], Page[_Item]], after: int = 0, wanted: int = sys.maxsize
+def page_of(
+    answer: pb.ListTicketsResponse | pb.ListWaitersResponse, items: list[_Item]
 ) -> Page[_Item]:
-    """Fetch pages until there are enough items or no more pages.
+    """Return a page with the chosen `items` of an answer."""
+    after = answer.next_after if answer.HasField("next_after") else None
+    newest = answer.newest if answer.HasField("newest") else None
+    return Page(answer.state, items, after, newest, answer.run_id)
 
-    The state is that of the first page.
-    """
-    whole = page(after, min(wanted, PAGE_MAX))
-    while whole.after is not None and len(whole.items) < wanted:
-        more = page(whole.after, min(wanted - len(whole.items), PAGE_MAX))
-        whole.items += more.items
-        whole.after = more.after
-    return whole
+
+class Listing(Generic[_Item]):
+    """The items that existed when the first page was made, all from one run of one server."""
+
+    def __init__(self, page: Callable[[int, int], Page[_Item]]) -> None:
+        """`page` fetches a page, given its `after` and its limit."""
+        self._page = page
+        self._run_id: int | None = None
+        self._newest: int | None = None
+
+    def collect(self, after: int = 0, wanted: int = sys.maxsize) -> Page[_Item]:
+        """Fetch pages until there are enough items or no more pages.
+
+        The state is that of the first of these pages.
+        """
+        resume = None if self._run_id is None else after
+        whole = self._fetch(after, wanted, resume)
+        while whole.after is not None and len(whole.items) < wanted:
+            more = self._fetch(whole.after, wanted - len(whole.items), resume)
+            whole.items += more.items
+            whole.after = more.after
+        return whole
+
+    def _fetch(self, after: int, wanted: int, resume: int | None) -> Page[_Item]:
+        """`resume` is where the part that the caller already has ends, if it has one."""
+        try:
+            page = self._page(after, min(wanted, PAGE_MAX))
+        except AdminError as error:
+            if resume is None:
+                raise
+            text = f"the list is incomplete, and goes on with --after {resume}: {error}"
+            raise AdminError(text, error.exit_code) from None
+        if self._run_id is None:
+            self._run_id, self._newest = page.run_id, page.newest
+        if page.run_id != self._run_id:
+            raise AdminError(_RESTARTED, REFUSED)
+        if self._newest is not None:
+            page.items = [item for item in page.items if _number(item) <= self._newest]
+            if page.after is not None and page.after >= self._newest:
+                page.after = None
+        return page
+
+
+def _number(item: pb.Ticket | pb.Waiter) -> int:
+    return item.token if isinstance(item, pb.Ticket) else item.joined
 
 
 def print_list(
@@ -56,7 +104,8 @@ def print_list(
     Without that end, neither a long table nor JSON looks complete.
     """
     wanted = sys.maxsize if options.all else options.limit
-    part = collect(page, options.after, min(wanted, PAGE_MAX))
+    listing = Listing(page)
+    part = listing.collect(options.after, min(wanted, PAGE_MAX))
     is_long = wanted > PAGE_MAX and part.after is not None
     count = 0
     while True:
@@ -69,11 +118,7 @@ def print_list(
         count += len(part.items)
         if part.after is None or count >= wanted:
             break
-        try:
-            part = collect(page, part.after, min(wanted - count, PAGE_MAX))
-        except AdminError as error:
-            text = f"the list is incomplete, and goes on with --after {part.after}: {error}"
-            raise AdminError(text, error.exit_code) from None
+        part = listing.collect(part.after, min(wanted - count, PAGE_MAX))
     if options.json:
         after = json.dumps(None if part.after is None else str(part.after))
         space = "\n  " if count else ""

@@ -20,7 +20,7 @@ from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import tables
 from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import DISK, NO_ANSWER, USAGE, AdminError, NotFound
-from ticketing_server.admin.cli.listing import PREFIX_HINT, Page, collect, print_list
+from ticketing_server.admin.cli.listing import PREFIX_HINT, Listing, Page, page_of, print_list
 from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.logger import readable
@@ -65,7 +65,7 @@ def tickets(options: Namespace) -> str:
             # For one key, or if it doesn't know `stuck`, the server lists the others too.
             found = [ticket for ticket in found if ticket.stuck]
             stuck.extend(found[:1])
-        return Page(answer.state, found, _next(answer))
+        return page_of(answer, found)
 
     server = _target_with_timeout(options, _LISTING_TIMEOUT_S)
     with Calls(server) as calls:
@@ -89,7 +89,7 @@ def waiters(options: Namespace) -> str:
     def page(after: int, limit: int) -> Page[pb.Waiter]:
         request = pb.ListWaitersRequest(key=options.key, after=after, limit=limit)
         answer = calls.list_waiters(request)
-        return Page(answer.state, list(answer.waiters), _next(answer))
+        return page_of(answer, list(answer.waiters))
 
     with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
         return print_list(options, page, "waiters", tables.waiters_table, tables.waiter_json)
@@ -113,10 +113,10 @@ def release_prefix(options: Namespace) -> str:
         answer = calls.list_tickets(request)
         # A server that doesn't know `prefix` lists all tickets.
         under = [t for t in answer.tickets if any(key.startswith(options.prefix) for key in t.keys)]
-        return Page(answer.state, under, _next(answer))
+        return page_of(answer, under)
 
     with Calls(_target_with_timeout(options, _LISTING_TIMEOUT_S)) as calls:
-        whole = collect(page)
+        whole = Listing(page).collect()
         state, found = whole.state, whole.items
         if options.yes:
             found = _release_all(calls, found, options.reason)
@@ -306,10 +306,6 @@ def _explaining_disk_errors(path: Path) -> Iterator[None]:
         advice = "" if error.errno in _NOT_THE_FILE else "; choose another file"
         cause = f"{error.strerror}{inode_hint(path, error)}"
         raise AdminError(f"{str(path)!a} can't be written ({cause}){advice}", DISK) from None
-
-
-def _next(answer: pb.ListTicketsResponse | pb.ListWaitersResponse) -> int | None:
-    return answer.next_after if answer.HasField("next_after") else None
 
 
 def _done(options: Namespace, state: pb.AppliedState, text: str, **fields: object) -> str:

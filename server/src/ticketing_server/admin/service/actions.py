@@ -46,6 +46,7 @@ class Actions:
         await self._host.wait_for_log()
         await self._host.turn()
         self._expect_leader("end tickets")
+        expect_current(self._host)
         before = self._ticket(key, token)
         self._log("force_release", caller, reason, key=key, token=token)
         dispatcher = self._host.dispatcher
@@ -126,6 +127,23 @@ class Actions:
         self._host.log.always(
             "info", "admin_call", {"call": call, "caller": caller, **fields, **more}
         )
+
+
+def expect_current(host: Host) -> None:
+    """Raise `Refusal` if the lock table may lack tickets from before the node's start."""
+    if host.node is None or host.node.has_been_current():
+        return
+    if host.node_info().role == "alone":
+        raise Refusal(
+            "ABORTED",
+            "this server hasn't applied its log since it started, so it may not know all tickets"
+            " and waiters; try again, or see the server's log",
+        )
+    raise Refusal(
+        "ABORTED",
+        "this node hasn't caught up with a leader since it started, so it may not know all tickets"
+        " and waiters; wait, or use another node",
+    )
 
 
 def _listing_hint(key: bytes) -> str:

@@ -82,18 +82,23 @@ def status(host: Host) -> pb.StatusResponse:
     return response
 
 
-def tickets(node_info: NodeInfo, page: Page) -> pb.ListTicketsResponse:
+def tickets(node_info: NodeInfo, page: Page, newest: int, run_id: int) -> pb.ListTicketsResponse:
     """Return a reply with a page of tickets."""
     found = [ticket(info) for info in page.infos if isinstance(info, TicketInfo)]
     state = applied_state(node_info)
-    return pb.ListTicketsResponse(state=state, tickets=found, next_after=page.after)
+    return pb.ListTicketsResponse(
+        state=state, tickets=found, next_after=page.after, newest=newest, run_id=run_id
+    )
 
 
-def waiters(node_info: NodeInfo, page: Page) -> pb.ListWaitersResponse:
+def waiters(node_info: NodeInfo, page: Page, newest: int, run_id: int) -> pb.ListWaitersResponse:
     """Return a reply with a page of waiters."""
     found = _fitting(_waiter(info) for info in page.infos if isinstance(info, WaiterInfo))
     after = page.after if len(found) == len(page.infos) else found[-1].joined
-    return pb.ListWaitersResponse(state=applied_state(node_info), waiters=found, next_after=after)
+    state = applied_state(node_info)
+    return pb.ListWaitersResponse(
+        state=state, waiters=found, next_after=after, newest=newest, run_id=run_id
+    )
 
 
 def ticket(info: TicketInfo) -> pb.Ticket:

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import AsyncIterator
 from typing import Literal
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.service import answers
-from ticketing_server.admin.service.actions import REASON_CHARS_MAX, Actions, Refusal
+from ticketing_server.admin.service.actions import (
+    REASON_CHARS_MAX,
+    Actions,
+    Refusal,
+    expect_current,
+)
 from ticketing_server.admin.service.host import Host, OperationFailed
 from ticketing_server.dispatcher.interface import Page
 from ticketing_server.dispatcher.ticket_scan import TicketScan
@@ -32,6 +38,7 @@ class AdminService:
         """`host` is the server to administer."""
         self._host = host
         self._actions = Actions(host)
+        self._run_id = secrets.randbits(64)
         self._bookmarks: dict[tuple[bytes, int], tuple[TicketScan, asyncio.TimerHandle]] = {}
         """What recent scans have found beyond their pages, by prefix and `after`, oldest first."""
 
@@ -49,23 +56,23 @@ class AdminService:
         if request.stuck and (request.key or request.prefix):
             raise Refusal("INVALID_ARGUMENT", "stuck can't be combined with a key or a prefix")
         if request.stuck:
-            page = await self._page("stuck", request)
+            page, newest = await self._page("stuck", request)
         elif request.key:
-            page = await self._page("tickets", request)
+            page, newest = await self._page("tickets", request)
         else:
             prefix = _filter(request.prefix) or b""
             scan = self._take_bookmark((prefix, request.after)) or TicketScan(prefix)
-            page = await self._page("tickets", request, scan)
+            page, newest = await self._page("tickets", request, scan)
             if page.after is not None:
                 self._keep_bookmark((prefix, page.after), scan)
-        return answers.tickets(self._host.node_info(), page)
+        return answers.tickets(self._host.node_info(), page, newest, self._run_id)
 
     async def list_waiters(
         self, request: pb.ListWaitersRequest, caller: str
     ) -> pb.ListWaitersResponse:
         """Return a page of waiters in arrival order."""
-        page = await self._page("waiters", request)
-        return answers.waiters(self._host.node_info(), page)
+        page, newest = await self._page("waiters", request)
+        return answers.waiters(self._host.node_info(), page, newest, self._run_id)
 
     async def force_release(
         self, request: pb.ForceReleaseRequest, caller: str
@@ -121,14 +128,16 @@ class AdminService:
         what: Literal["tickets", "stuck", "waiters"],
         request: pb.ListTicketsRequest | pb.ListWaitersRequest,
         scan: TicketScan | None = None,
-    ) -> Page:
-        """Build a page of tickets or waiters incrementally."""
+    ) -> tuple[Page, int]:
+        """Build a page incrementally. Also return the highest token or join number before it."""
         limit = _limit(request.limit)
         key = _filter(request.key)
         await self._host.wait_for_log()
         await self._host.turn()
+        expect_current(self._host)
+        newest = self._host.dispatcher.newest(what)
         walk = self._host.dispatcher.walk(what, request.after, limit, key, scan)
-        return await self._host.walker.finish(walk)
+        return await self._host.walker.finish(walk), newest
 
     def _take_bookmark(self, place: tuple[bytes, int]) -> TicketScan | None:
         if place not in self._bookmarks:

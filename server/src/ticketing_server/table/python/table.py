@@ -119,6 +119,11 @@ class PythonTable(FastTable):
         waiters = queue.attached_after(after) if queue else ()
         return [self._waiter_record(waiter) for waiter in islice(waiters, limit)]
 
+    @property
+    def next_join(self) -> int:
+        """See `Table.next_join`."""
+        return self._next_join
+
     def scan_waiters(
         self, step: int, after: int = 0, key: bytes | None = None
     ) -> Iterator[list[WaiterRecord]]:
