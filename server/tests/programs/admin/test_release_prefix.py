@@ -77,6 +77,7 @@ def test_only_the_leader_releases(program: list[str], tool: Tool) -> None:
         ticketing.sync.connect(cluster.url) as client,
     ):
         ticket = client.acquire("b/1")
+        wait_until_ready(*cluster.nodes)
         slot = cluster.leader(unanimous=True)
         leader, follower = (
             ("release-prefix", "b/", *at(cluster.nodes[n])) for n in (slot, slot - 1)

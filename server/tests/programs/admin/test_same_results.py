@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 from ticketing_conformance.polling import eventually
 from ticketing_server.admin import admin_pb2 as pb
+from ticketing_server.admin.cli.errors import DONE
 from ticketing_server.driver.disk.real_directory import RealDirectory
 from ticketing_server.protocol.formats_gen import REPLACED_MAX
 from ticketing_server.raft.succession import Succession
@@ -131,7 +132,7 @@ def test_either_server_opens_what_the_tools_make_of_each_release(
         with Server(server_program, "", env, data_dir=copy, **ADMIN, **settings) as server:
             words = ("tickets", "--all", *at(server))
             eventually(
-                lambda words=words: PYTHON_TOOL.from_json(*words)["tickets"], "the state is loaded"
+                lambda words=words: PYTHON_TOOL.captured(*words)[0] == DONE, "the state is loaded"
             )
             tokens = [ticket["token"] for ticket in PYTHON_TOOL.from_json(*words)["tickets"]]
         assert tokens == [ticket["token"] for ticket in expected["tickets"]]
