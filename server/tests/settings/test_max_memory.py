@@ -99,6 +99,8 @@ def test_a_limit_that_does_not_fit_stays_with_a_warning() -> None:
         ("0::/a/b", {"a/memory.max": "2048", "a/b/memory.max": "max"}, [2048]),
         ("4:memory:/docker/1\n3:cpu:/", {"memory/memory.limit_in_bytes": "4096"}, [4096]),
         ("4:memory:/", {"memory/memory.limit_in_bytes": "9223372036854771712"}, []),
+        ("4:memory:/ecs/1", {"memory/memory.stat": "rss 1\nhierarchical_memory_limit 512"}, [512]),
+        ("4:memory:/", {"memory/memory.stat": "hierarchical_memsw_limit 512"}, []),
         ("", {}, []),
     ],
 )

@@ -43,7 +43,10 @@ def of_container(root: Path = Path("/")) -> list[Cap]:
     for path in _limit_files(root):
         # Version 2 writes "no limit" as `max`.
         with suppress(OSError, ValueError):
-            if (size := int(path.read_text())) < _UNLIMITED:
+            text = path.read_text()
+            if path.name == "memory.stat":
+                text = text.partition("hierarchical_memory_limit ")[2].partition("\n")[0]
+            if (size := int(text)) < _UNLIMITED:
                 caps.append(Cap(size, "the container"))
     return caps
 
@@ -57,12 +60,13 @@ def _limit_files(root: Path) -> Iterator[Path]:
         controllers, _, group = line.partition(":")[2].partition(":")
         if "memory" in controllers.split(","):
             mount = root / "sys/fs/cgroup/memory"
-            name = "memory.limit_in_bytes"
+            # The second file is all that a container sees of the limits of its parent groups.
+            names = ["memory.limit_in_bytes", "memory.stat"]
         elif not controllers:
             mount = root / "sys/fs/cgroup"
-            name = "memory.max"
+            names = ["memory.max"]
         else:
             continue
         # A container may be told its full path, but have its own group at the top of the mount.
         own = Path(group.lstrip("/"))
-        yield from (mount / folder / name for folder in (own, *own.parents))
+        yield from (mount / folder / name for folder in (own, *own.parents) for name in names)

@@ -22,9 +22,17 @@ _CONTAINER = (
 )
 
 
-def in_container(size_mib: int, program: list[str]) -> list[str]:
+_TASK_OF_VERSION_1 = (
+    "mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory"
+    " && echo 9223372036854771712 >memory/memory.limit_in_bytes"
+    ' && printf "rss 1\\nhierarchical_memory_limit $0\\n" >memory/memory.stat'
+    ' && echo 4:memory:/ecs/task >groups && mount --bind groups /proc/$$/cgroup && exec "$@"'
+)
+
+
+def in_container(size_mib: int, program: list[str], script: str = _CONTAINER) -> list[str]:
     """Return a command that sees this cap. Nothing enforces it, so tests compare the peak."""
-    words = ["unshare", "--map-root-user", "--mount", "sh", "-c", _CONTAINER, str(size_mib * MIB)]
+    words = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, str(size_mib * MIB)]
     if subprocess.run([*words, "true"], check=False).returncode:
         pytest.skip("this user can't mount a tmpfs in a namespace")
     return [*words, *program]
@@ -65,6 +73,12 @@ def test_the_limits_admit_what_fits(
     assert f"the container allows only {size_mib}MiB, so the server lowers" in said
     assert keys <= lowered(said)["held-keys"] < 2_000 * size_mib
     assert waiters <= lowered(said)["waiters"] < 2_000 * size_mib
+
+
+def test_the_cap_of_a_hidden_parent_group_counts(program: list[str]) -> None:
+    assert "the container allows only 256MiB" in check(
+        in_container(256, program, _TASK_OF_VERSION_1)
+    )
 
 
 def test_only_unset_limits_are_lowered(program: list[str]) -> None:

@@ -40,23 +40,37 @@ mod linux {
     fn limit_of_groups(groups: &str, root: &Path) -> Option<u64> {
         let limits = groups.lines().filter_map(|line| {
             let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-            let (folder, file) = match controllers {
-                "" => ("", "memory.max"),
+            let (folder, read): (_, fn(&Path) -> Option<u64>) = match controllers {
+                "" => ("", limit_in_version_2),
                 _ if controllers.split(',').any(|name| name == "memory") => {
-                    ("memory", "memory.limit_in_bytes")
+                    ("memory", limit_in_version_1)
                 }
                 _ => return None,
             };
-            let read = |group| {
-                read_to_string(root.join(folder).join(group).join(file))
-                    .ok()?
-                    .trim()
-                    .parse()
-                    .ok()
-            };
-            Path::new(group).ancestors().filter_map(read).min()
+            Path::new(group)
+                .ancestors()
+                .filter_map(|group| read(&root.join(folder).join(group)))
+                .min()
         });
         limits.min().filter(|&bytes| bytes < UNLIMITED_BYTES)
+    }
+
+    fn limit_in_version_2(group: &Path) -> Option<u64> {
+        number_after("", &group.join("memory.max"))
+    }
+
+    fn limit_in_version_1(group: &Path) -> Option<u64> {
+        let own = number_after("", &group.join("memory.limit_in_bytes"));
+        // This is all that a container sees of the limits of its parent groups.
+        let inherited = number_after("hierarchical_memory_limit ", &group.join("memory.stat"));
+        own.into_iter().chain(inherited).min()
+    }
+
+    /// Return the number on a file's first line that begins with `label`.
+    fn number_after(label: &str, file: &Path) -> Option<u64> {
+        let text = read_to_string(file).ok()?;
+        let number = text.lines().find_map(|line| line.strip_prefix(label))?;
+        number.parse().ok()
     }
 
     #[test]
