@@ -1,4 +1,4 @@
-"""Tests that a node with `--max-memory` lets no waiter add keys to a table that is overfull."""
+"""Tests what a leader refuses outside its table, to stay within `--max-memory` or its cap."""
 
 from __future__ import annotations
 
@@ -83,3 +83,40 @@ def test_a_refusal_does_not_reveal_whether_another_teams_key_is_in_use(node_kind
     host.feed(peered, wait_for(1, b"a", b"b") + wait_for(2, b"a", b"new"))
     network.settle()
     assert [fields.get("code") for _, fields in peered.take()] == [c.ERROR_FORBIDDEN] * 2
+
+
+def share(number: int, key: bytes) -> bytes:
+    fields = {"request_id": number, "wait_ms": 0, "lease_ms": 600_000, "limit": 2, "key": key}
+    return encode(SPEC, "client", "acquire_limited", fields)
+
+
+def too_heavy(node_kind: Program) -> tuple[Network, Host, Peered]:
+    """Return a cluster whose client shares `a` and waits for `a` and `b`, which weighs too much."""
+    network = founded(node_kind, 3, Limits(weight=10))
+    host = network.leader()
+    peered, _ = host.welcome(client=1, version=5)
+    host.feed(peered, share(1, b"a") + wait_for(2, b"a", b"b"))
+    assert replies(network, peered) == [("granted", 1)]
+    return network, host, peered
+
+
+def test_a_heavy_table_takes_only_waiters_for_one_key(node_kind: Program) -> None:
+    network, host, peered = too_heavy(node_kind)
+    host.feed(peered, share(3, b"a") + wait_for(4, b"a", b"b"))
+    host.request(peered, "acquire", request_id=5, wait_ms=0, lease_ms=1_000, key=b"new")
+    host.request(peered, "acquire", request_id=6, wait_ms=FOREVER, lease_ms=1_000, key=b"a")
+    assert replies(network, peered) == [("overloaded", 3), ("overloaded", 4), ("overloaded", 5)]
+    assert host.node.table.counts().attached == 2
+    host.request(peered, "cancel", request_id=7, acquire_id=2, key=b"a")
+    replies(network, peered)
+    host.feed(peered, share(8, b"new"))
+    assert replies(network, peered) == [("granted", 8)]
+
+
+def test_a_heavy_table_takes_resent_requests(node_kind: Program) -> None:
+    """REQ-ACQUIRE-HELD, REQ-ACQUIRE-WAITS: a cap on memory costs nobody a ticket or a place."""
+    network, host, _ = too_heavy(node_kind)
+    peered, _ = host.welcome(client=1, connection=2, version=5)
+    host.feed(peered, share(1, b"a") + wait_for(2, b"a", b"b"))
+    assert replies(network, peered) == [("granted", 1)]
+    assert host.node.table.counts().attached == 1

@@ -282,6 +282,15 @@ impl PyTable {
     }
 
     #[getter]
+    fn weight(&self) -> u64 {
+        self.table.weight()
+    }
+
+    fn knows_request(&self, client: u64, request_id: u64, first_key: &[u8]) -> bool {
+        self.table.knows_request(client, request_id, first_key)
+    }
+
+    #[getter]
     fn term(&self) -> u64 {
         self.table.term
     }

@@ -304,6 +304,7 @@ impl FromPython for Limits {
             reattach_grace_ms: field!(object, reattach_grace_ms),
             restart_grace_ms: field!(object, restart_grace_ms),
             slow_hold_ms: field!(object, slow_hold_ms),
+            weight: field!(object, weight),
             ..Limits::default()
         })
     }

@@ -68,6 +68,13 @@ fn put_keys_and_limit<'a>(
     }
 }
 
+/// Return the most that `put_ticket` appends.
+pub(crate) fn ticket_bytes_max(ticket: &Ticket, keys: &Keys) -> usize {
+    const NUMBERS_BYTES: usize = 6 * size_of::<u64>() + size_of::<u8>() + wire::LIMIT_BYTES;
+    let cells = ticket.keys.cells().iter();
+    NUMBERS_BYTES + cells.map(|&cell| 1 + keys.bytes(cell).len()).sum::<usize>()
+}
+
 pub(crate) fn put_ticket<'a>(
     image: &mut Vec<u8>,
     version: u8,
@@ -93,7 +100,7 @@ pub(crate) fn put_ticket<'a>(
 
 /// Serialise a table to bytes.
 pub fn dump(table: &Table) -> Vec<u8> {
-    let mut image = Vec::new();
+    let mut image = Vec::with_capacity(256 + table.tickets.len() * TICKET_BYTES);
     put_head(&mut image, table);
     let mut tickets: Vec<(u64, u32)> = table
         .tickets
@@ -116,6 +123,7 @@ pub fn begin_dump(table: &mut Table, image: &mut Vec<u8>) {
     let mut queues = Vec::new();
     put_head(image, table);
     put_queues(&mut queues, table);
+    queues.shrink_to_fit();
     table
         .tickets
         .begin_copy(table.version, table.last_token, queues);
@@ -147,7 +155,6 @@ fn put_queues(image: &mut Vec<u8>, table: &Table) {
 
 /// Append what precedes the tickets, including the connections.
 fn put_head(image: &mut Vec<u8>, table: &Table) {
-    image.reserve(256 + table.tickets.len() * TICKET_BYTES);
     image.push(table.version);
     put(image, &table.limits.0);
     let has_grace = table.pause_end.is_some();

@@ -95,5 +95,6 @@ pub mod table;
 pub mod tickets;
 pub mod trim;
 mod waiters;
+pub mod weight;
 pub mod wire;
 mod work;

@@ -9,10 +9,13 @@ use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::{Deref, Range};
 
-use crate::image::{put_ticket, TICKET_BYTES};
+use crate::image::{put_ticket, ticket_bytes_max, TICKET_BYTES};
 use crate::keys::Keys;
 use crate::slab::Slab;
 use crate::table::Ticket;
+
+/// Room for what the caller appends to a finished image, such as a checksum.
+const TRAILER_BYTES: usize = 64;
 
 /// The slab of tickets, with copy-on-write while an image is being written.
 pub struct Tickets {
@@ -31,6 +34,8 @@ struct IncrementalCopy {
     unlisted: Range<u32>,
     /// The tokens and numbers of the listed tickets. Each step adds one sorted list.
     lists: BinaryHeap<Reverse<VecDeque<(u64, u32)>>>,
+    /// The size of the listed tickets in the image.
+    listed_bytes: usize,
     /// The tickets that changed or ended before they were written, by token, encoded as they were.
     saved: BTreeMap<u64, Vec<u8>>,
     /// The token of the last ticket that was written, or 0.
@@ -91,6 +96,7 @@ impl Tickets {
             count: self.slab.len(),
             unlisted: 0..self.slab.end(),
             lists: BinaryHeap::new(),
+            listed_bytes: 0,
             saved: BTreeMap::new(),
             written_token: 0,
             written: 0,
@@ -106,7 +112,12 @@ impl Tickets {
         step_bytes: usize,
     ) -> bool {
         let copy = self.copy.as_mut().expect("a copy that was begun");
-        copy.list(&self.slab, step_bytes.div_ceil(TICKET_BYTES));
+        copy.list(&self.slab, keys, step_bytes.div_ceil(TICKET_BYTES));
+        if copy.unlisted.is_empty() && copy.written == 0 {
+            // A buffer that doubles could take twice the image's size.
+            let saved_bytes: usize = copy.saved.values().map(Vec::len).sum();
+            image.reserve_exact(copy.listed_bytes + saved_bytes + copy.rest.len() + TRAILER_BYTES);
+        }
         let end = image.len() + step_bytes;
         while copy.unlisted.is_empty() && image.len() < end {
             if !copy.write_next(&self.slab, keys, image) {
@@ -133,7 +144,7 @@ impl IncrementalCopy {
     }
 
     /// List up to `count` more tickets, leaving out those that are newer than the copy.
-    fn list(&mut self, slab: &Slab<Ticket>, count: usize) {
+    fn list(&mut self, slab: &Slab<Ticket>, keys: &Keys, count: usize) {
         let found = slab
             .iter_from(self.unlisted.start)
             .take_while(|(number, _)| *number < self.unlisted.end);
@@ -146,6 +157,10 @@ impl IncrementalCopy {
             .get(count - 1)
             .map_or(self.unlisted.end, |&(_, number)| number + 1);
         list.retain(|&(token, _)| token <= self.last_token);
+        self.listed_bytes += list
+            .iter()
+            .map(|&(_, number)| ticket_bytes_max(&slab[number], keys))
+            .sum::<usize>();
         list.sort_unstable();
         if !list.is_empty() {
             self.lists.push(Reverse(list.into()));

@@ -234,7 +234,7 @@ class Snapshots:
                 return
             is_copied = (
                 self._is_log_bad
-                or replica.table.held_keys >= policy.replayed_keys_max
+                or replica.table.weight >= policy.doubled_weight_max
                 or self._can_copy(_QUICK_COPY_FACTOR if used_eighths >= SNAPSHOT_LATE else 1)
             )
             # Storing a snapshot deletes the log that a replay would read.

@@ -6,6 +6,7 @@ See `interface.Dispatcher` for how a driver uses it.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from ticketing_server.dispatcher.base import PART_BYTES, BaseDispatcher
 from ticketing_server.dispatcher.connections import Connection
@@ -53,6 +54,7 @@ class MemoryDispatcher(BaseDispatcher):
         self.table = table_type(first_token)
         self._inbox = self.table.inbox()
         self.late = self._inbox.late
+        self._is_too_heavy = False
 
     # Called by the driver
 
@@ -72,6 +74,7 @@ class MemoryDispatcher(BaseDispatcher):
         """See `Dispatcher.configure`."""
         super().configure(limits, secrets, now_ns)
         self.table.configure(limits, now_ns)
+        self._is_too_heavy = False
 
     def part_bytes(self, connection: int) -> int:
         """See `Dispatcher.part_bytes`."""
@@ -95,8 +98,25 @@ class MemoryDispatcher(BaseDispatcher):
                 self._close_refused(number, frame)
             more, wake_at, has_reports = self._inbox.turn(now_ns)
             replies += more
+        weight = self._limits.weight
+        if weight is not None and (self.table.weight > weight) != self._is_too_heavy:
+            self._is_too_heavy = not self._is_too_heavy
+            self._limit_weight(now_ns)
         wake_at = min(wake_at, timers.earliest_ns)
         return self._outputs(replies), None if wake_at == NEVER else wake_at
+
+    def _limit_weight(self, now_ns: int) -> None:
+        """Under a cap on memory, let the table grow no further while it is too heavy."""
+        limits = self._limits
+        if self._is_too_heavy:
+            counts = self.table.counts()
+            waiters = counts.attached + counts.held_back + counts.detached
+            limits = replace(
+                limits,
+                held_keys=min(limits.held_keys, counts.held_keys),
+                waiters=min(limits.waiters, waiters),
+            )
+        self.table.configure(limits, now_ns)
 
     # Connections
 

@@ -75,6 +75,8 @@ class Limits:
     """
     long_held_keys: tuple[str, ...] = ("*leader",)
     """Patterns for the keys that are meant to be held for a long time. Only reports use them."""
+    weight: int | None = None
+    """The limit on `Table.weight`. Only the system's cap on memory sets it."""
 
     @property
     def handshakes_max(self) -> int:

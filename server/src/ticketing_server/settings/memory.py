@@ -21,6 +21,7 @@ from ticketing_server.settings.sources import Given, SettingsError, shown
 from ticketing_server.settings.table import MemoryPlan, Settings
 from ticketing_server.settings.values import GIB, KIB, MIB, show_size
 from ticketing_server.table.compiled import library
+from ticketing_server.table.python.table import SHARED_TICKET_WEIGHT, WAITING_SET_WEIGHT
 
 DERIVED = {"max-connections": "connections", "max-waiters": "waiters", "max-held-keys": "held_keys"}
 """The settings that `--max-memory` derives, and their fields in `Limits`."""
@@ -206,6 +207,10 @@ def _within_cap(given: Given, settings: Settings, cap: Cap) -> Settings:
         for name, limit in fitting.items()
         if given.source(name) == "default" and limit < getattr(settings.limits, DERIVED[name])
     }
+    # The cost of a held key is that of two exclusive ones in the compiled table.
+    weight = fitting["max-held-keys"] * (2 if is_compiled and settings.data_dir is None else 1)
+    weight = max(weight, _weight_of_set_limits(given, settings.limits))
+    settings = replace(settings, limits=replace(settings.limits, weight=weight))
     if not lowered:
         return settings
     flags = " and ".join(f"--{name} to {limit}" for name, limit in lowered.items())
@@ -213,6 +218,15 @@ def _within_cap(given: Given, settings: Settings, cap: Cap) -> Settings:
     changes: dict[str, Any] = {DERIVED[name]: limit for name, limit in lowered.items()}
     limits = replace(settings.limits, **changes)
     return replace(settings, limits=limits, warnings=(*settings.warnings, warning))
+
+
+def _weight_of_set_limits(given: Given, limits: Limits) -> int:
+    """Return the most that the table can weigh within the limits that the user has set."""
+    weights = {
+        "max-held-keys": SHARED_TICKET_WEIGHT * limits.held_keys,
+        "max-waiters": WAITING_SET_WEIGHT * limits.waiters,
+    }
+    return sum(weight for name, weight in weights.items() if given.source(name) != "default")
 
 
 def _table_bytes(settings: Settings, cap: Cap) -> int:
@@ -234,7 +248,7 @@ def snapshot_policy(settings: Settings) -> SnapshotPolicy:
         return SnapshotPolicy()
     # During a replay, the waiters may take three fifths.
     for_keys = _table_bytes(settings, cap) * 2 // 5 - _USUAL_PROCESS
-    policy = SnapshotPolicy(replayed_keys_max=max(for_keys // _USUAL_REPLAYED_KEY, 0))
+    policy = SnapshotPolicy(doubled_weight_max=max(for_keys // _USUAL_REPLAYED_KEY, 0))
     return policy.within(cap.size // _LOG_PART)
 
 

@@ -216,6 +216,14 @@ class CompiledTable:
     def waiting_sets(self) -> int:
         return int(self._core.waiting_sets)
 
+    @property
+    def weight(self) -> int:
+        return int(self._core.weight)
+
+    def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:
+        numbers = int.from_bytes(client, "big"), int.from_bytes(request_id, "big")
+        return bool(self._core.knows_request(*numbers, first_key))
+
     def tickets_of(self, client: bytes) -> int:
         return int(self._core.tickets_of(int.from_bytes(client, "big")))
 

@@ -246,6 +246,16 @@ class Table(Protocol):
     def waiting_sets(self) -> int:
         """The number of multi-key waiters."""
 
+    @property
+    def weight(self) -> int:
+        """How many exclusive keys would need as much memory as the tickets and the waiting sets.
+
+        The two kinds of table weigh differently, so no rule of the table may use this.
+        """
+
+    def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:
+        """Return whether this acquire request has a ticket or a waiter already."""
+
     def tickets_of(self, client: bytes) -> int:
         """Return how many tickets a client was the last to acquire or extend, in constant time."""
 

@@ -45,8 +45,8 @@ impl TurnRun {
         })
     }
 
-    /// Remove the requests that `is_refused` chooses from a run of `FRAMES`, and return their ids.
-    pub fn take_refused(&mut self, is_refused: impl Fn(&Command, &[u8]) -> bool) -> Vec<u64> {
+    /// Remove the requests that `is_refused` chooses from a run of `FRAMES`, and return them.
+    pub fn take_refused(&mut self, is_refused: impl Fn(&Command, &[u8]) -> bool) -> Vec<Command> {
         let (refused, kept): (Vec<_>, Vec<_>) = self
             .commands()
             .partition(|(command, _)| is_refused(command, &self.body));
@@ -56,10 +56,7 @@ impl TurnRun {
             .flat_map(|(_, place)| &self.body[place])
             .copied()
             .collect();
-        refused
-            .into_iter()
-            .map(|(command, _)| command.request_id)
-            .collect()
+        refused.into_iter().map(|(command, _)| command).collect()
     }
 
     /// Keep the first `requests`, which must be fewer than all, and return the others.

@@ -25,6 +25,8 @@ pub struct Limits {
     pub slow_hold_ms: u64,
     /// The limit on the buffers of all connections together. Only `--max-memory` sets it.
     pub buffered_bytes: Option<u64>,
+    /// The limit on `Table::weight`. Only the system's cap on memory sets it.
+    pub weight: Option<u64>,
 }
 
 impl Default for Limits {
@@ -42,11 +44,16 @@ impl Default for Limits {
             restart_grace_ms: 0,
             slow_hold_ms: 1000,
             buffered_bytes: None,
+            weight: None,
         }
     }
 }
 
 impl Limits {
+    pub fn is_too_heavy(&self, table: &Table) -> bool {
+        self.weight.is_some_and(|weight| table.weight() > weight)
+    }
+
     pub fn of_table(&self) -> ticketing_table::table::Limits {
         ticketing_table::table::Limits([
             self.connections,

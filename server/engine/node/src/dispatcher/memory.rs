@@ -134,6 +134,7 @@ impl<S> MemoryDispatcher<S> {
             }
         }
         self.limit_waiters();
+        self.limit_weight();
         self.deliver_replies(|_| ());
         self.mode.table.forget_replies();
         for event in take(&mut self.mode.table.counts.events) {
@@ -141,6 +142,19 @@ impl<S> MemoryDispatcher<S> {
         }
         self.finish_endings(now);
         self.mode.table.wake_at().min(self.next_timer_ns())
+    }
+
+    /// Under a cap on memory, let the table grow no further while it is too heavy.
+    fn limit_weight(&mut self) {
+        if self.limits.weight.is_some() {
+            let table = &mut self.mode.table;
+            let mut limits = self.limits;
+            if limits.is_too_heavy(table) {
+                limits.held_keys = limits.held_keys.min(table.held_keys as u64);
+                limits.waiters = limits.waiters.min(table.waiters.len() as u64);
+            }
+            table.limits = limits.of_table();
+        }
     }
 
     /// With `--max-memory`, count each key that is held above its limit as a waiter. A waiter is

@@ -53,8 +53,8 @@ pub struct Budget {
     worst_bytes: u64,
     /// The warning about limits that were set too high, or that the system's cap has lowered.
     warning: Option<String>,
-    /// See `SnapshotPolicy::replayed_keys_max`. Only the system's cap sets it.
-    pub replayed_keys_max: Option<usize>,
+    /// See `SnapshotPolicy::doubled_weight_max`. Only the system's cap sets it.
+    pub doubled_weight_max: Option<u64>,
 }
 
 impl Budget {

@@ -66,6 +66,7 @@ fn limits(given: &Given) -> Checked<Limits> {
         restart_grace_ms: given.number("restart-grace")?,
         slow_hold_ms: given.number("log-slow-holds")?,
         buffered_bytes: None,
+        weight: None,
     })
 }
 

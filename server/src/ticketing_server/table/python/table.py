@@ -25,6 +25,10 @@ from ticketing_server.table.python.inbox import PythonInbox
 from ticketing_server.table.python.inspecting import label_of
 from ticketing_server.table.python.queues import Waiter
 
+WAITING_SET_WEIGHT = 20
+"""The weight of a waiter for several keys, which is that of the largest set."""
+SHARED_TICKET_WEIGHT = 3
+"""The weight of a shared ticket, which may have a key of its own. The compiled table's is 2."""
 _REPLY_HEAD = Struct(">QI")
 _TOKEN_MAX = (1 << 64) - 1
 
@@ -33,6 +37,21 @@ class PythonTable(FastTable):
     """The reference implementation of `interface.Table`."""
 
     name: ClassVar[str] = "python"
+
+    @property
+    def weight(self) -> int:
+        """See `Table.weight`."""
+        return (
+            self.held_keys
+            + (SHARED_TICKET_WEIGHT - 1) * self.shared_tickets
+            + WAITING_SET_WEIGHT * self.waiting_sets
+        )
+
+    def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:
+        """See `Table.knows_request`."""
+        return self._ticket_of_request(first_key, client, request_id) is not None or any(
+            waiter.keys[0] == first_key for waiter in self.waiting.get(client + request_id, ())
+        )
 
     def inbox(self) -> PythonInbox:
         """See `Table.inbox`."""

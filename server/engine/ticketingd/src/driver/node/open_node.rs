@@ -119,7 +119,7 @@ pub fn open_node(
     let node = succession.and_then(|succession| {
         let clients = cluster.map_or(&settings.listen[..1], |cluster| &cluster.clients);
         let mut policy = SnapshotPolicy {
-            replayed_keys_max: settings.memory.replayed_keys_max,
+            doubled_weight_max: settings.memory.doubled_weight_max,
             ..SnapshotPolicy::default()
         };
         if cluster.is_none() {

@@ -3,6 +3,7 @@
 //! cap lowers two limits" in docs/internals/reasons.md.
 
 use ticketing_node::dispatcher::Limits;
+use ticketing_table::weight::{SHARED_TICKET_WEIGHT, WAITING_SET_WEIGHT};
 
 use super::{rounded_down, Budget};
 use crate::settings::sources::Given;
@@ -13,9 +14,10 @@ const BASE_BYTES: u64 = 16 * MIB;
 /// The costs of a shared ticket for a key of 128 bytes, and of a waiter for one such key.
 const HELD_KEY_BYTES: u64 = 576;
 const WAITER_BYTES: u64 = 256;
-/// What a data directory adds to them, because a snapshot's file is made in memory.
+/// What a data directory adds to them, because a snapshot's file is made in memory. That leaves no
+/// room for shared tickets, so the limit on the table's weight admits half as many of those.
 const HELD_KEY_SNAPSHOT_BYTES: u64 = 192;
-const WAITER_SNAPSHOT_BYTES: u64 = 256;
+const WAITER_SNAPSHOT_BYTES: u64 = 736;
 
 /// Lower the limits that weren't set. `cap` is the system's limit in bytes, and its source.
 pub fn lower(given: &Given, limits: &mut Limits, cap: (u64, &str), is_on_disk: bool) -> Budget {
@@ -24,6 +26,8 @@ pub fn lower(given: &Given, limits: &mut Limits, cap: (u64, &str), is_on_disk: b
     let snapshots = u64::from(is_on_disk);
     let held_keys = 4 * fifth / (HELD_KEY_BYTES + snapshots * HELD_KEY_SNAPSHOT_BYTES);
     let waiters = fifth / (WAITER_BYTES + snapshots * WAITER_SNAPSHOT_BYTES);
+    let weight = held_keys * if is_on_disk { 1 } else { SHARED_TICKET_WEIGHT };
+    limits.weight = Some(weight.max(weight_of_set_limits(given, limits)));
     let mut derived = Vec::new();
     for (name, limit, fitting) in [
         ("max-held-keys", &mut limits.held_keys, held_keys),
@@ -49,7 +53,14 @@ pub fn lower(given: &Given, limits: &mut Limits, cap: (u64, &str), is_on_disk: b
     Budget {
         derived,
         warning,
-        replayed_keys_max: usize::try_from(held_keys / 2).ok(),
+        doubled_weight_max: Some(held_keys / 2),
         ..Budget::default()
     }
+}
+
+/// Return the most that the table can weigh within the limits that the user has set.
+fn weight_of_set_limits(given: &Given, limits: &Limits) -> u64 {
+    let if_set = |name, weight| if given.has(name) { weight } else { 0 };
+    if_set("max-held-keys", SHARED_TICKET_WEIGHT * limits.held_keys)
+        + if_set("max-waiters", WAITING_SET_WEIGHT * limits.waiters)
 }

@@ -1,0 +1,29 @@
+//! What a server needs to know to keep a table within its memory. No rule of the table uses this.
+
+use crate::slab::NONE;
+use crate::table::Table;
+
+/// The weight of a waiter for several keys, which is that of the largest set.
+pub const WAITING_SET_WEIGHT: u64 = 20;
+/// The weight of a shared ticket, which may have a key of its own.
+pub const SHARED_TICKET_WEIGHT: u64 = 2;
+
+impl Table {
+    /// Return how many exclusive keys would need as much memory as the tickets and the waiting
+    /// sets.
+    pub fn weight(&self) -> u64 {
+        self.held_keys as u64
+            + (SHARED_TICKET_WEIGHT - 1) * self.sharing.tickets as u64
+            + WAITING_SET_WEIGHT * self.waiting_sets as u64
+    }
+
+    /// Return whether this acquire request has a ticket or a waiter already.
+    pub fn knows_request(&self, client: u64, request_id: u64, first_key: &[u8]) -> bool {
+        let cell = self.keys.find(first_key);
+        cell != NONE
+            && (self.ticket_of_request(cell, client, request_id) != NONE
+                || self
+                    .waiters_of(client, request_id)
+                    .any(|waiter| self.waiters[waiter].keys.cells()[0] == cell))
+    }
+}

@@ -1,0 +1,35 @@
+"""Chooses the requests that the table's limits would admit, but for which the memory has no room.
+
+A leader refuses them before it logs them, so its peers' tables never depend on its memory.
+"""
+
+from __future__ import annotations
+
+from ticketing_server.protocol import wire
+from ticketing_server.protocol.wire import Command
+from ticketing_server.table.interface import Table
+from ticketing_server.table.link import Link
+from ticketing_server.table.python.access import is_outside, keys_named
+
+OP_NAMES = {
+    wire.ACQUIRE: "acquire",
+    wire.ACQUIRE_SET: "acquire_set",
+    wire.ACQUIRE_LIMITED: "acquire_limited",
+}
+
+
+def adds_too_much(table: Table, link: Link, command: Command, *, is_too_heavy: bool) -> bool:
+    """Return whether to refuse a request while the table is too heavy, or else has too many keys.
+
+    A resent request adds nothing, so it always passes.
+    """
+    op, request_id, _, tail = command
+    if not (op == wire.ACQUIRE_SET or (is_too_heavy and op in OP_NAMES)):
+        return False
+    keys = keys_named(op, tail)
+    # The reply must not reveal whether another team's key is in use.
+    if is_outside(keys, link.prefix):
+        return False
+    if is_too_heavy and op != wire.ACQUIRE:
+        return not table.knows_request(link.client, request_id, keys[0])
+    return any(table.key(key) is None for key in keys)

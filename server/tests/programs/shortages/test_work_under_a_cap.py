@@ -1,0 +1,158 @@
+"""Tests that a server that a leak has filled survives its ordinary work under `ulimit -d`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from itertools import count, cycle, islice
+from pathlib import Path
+
+import pytest
+from ticketing_conformance.polling import WAIT_S, eventually
+from ticketing_server.protocol import constants_gen as c
+
+from tests.programs.admin_tool import back_up
+from tests.programs.durable_servers import KEEPS_WAITERS, answer, durable
+from tests.programs.flood import acquire, flooder, release, share
+from tests.programs.marks import only_ticketingd, sampled_in_python
+from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, gauge
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs_proc]
+
+CAP_MIB = 64
+PYTHON_CAP_MIB = 384
+"""The Python server reserves most of this for its process and its admin port."""
+REQUEST_IDS = count(1)
+
+Leak = Callable[[Server], None]
+
+
+def capped(program: list[str], size_mib: int) -> list[str]:
+    return ["sh", "-c", f'ulimit -d {size_mib << 10} && exec "$0" "$@"', *program]
+
+
+def with_admin_cap(program: list[str]) -> list[str]:
+    return capped(program, PYTHON_CAP_MIB if program == PYTHON else CAP_MIB)
+
+
+def key(number: int) -> bytes:
+    return b"%0128d" % number
+
+
+def set_of(number: int) -> list[bytes]:
+    return [b"%062d%02d" % (number, place) for place in range(c.SET_KEYS_MAX)]
+
+
+def send_until_refused(server: Server, requests: Iterator[bytes]) -> None:
+    with flooder(server) as client:
+        for _ in range(2_000):
+            if c.REPLY_OVERLOADED in client.execute(islice(requests, 500)):
+                return
+    pytest.fail("a million requests were admitted")
+
+
+def wait_for_single_keys(server: Server) -> None:
+    held = int(gauge(server, "held_keys"))
+    send_until_refused(server, (acquire(next(REQUEST_IDS), key(n % held)) for n in count()))
+
+
+def exclusive_keys(server: Server) -> None:
+    send_until_refused(server, (acquire(next(REQUEST_IDS), key(n)) for n in count()))
+    wait_for_single_keys(server)
+
+
+def semaphores(server: Server) -> None:
+    send_until_refused(server, (share(next(REQUEST_IDS), key(n), limit=3) for n in count()))
+    wait_for_single_keys(server)
+
+
+def sets_of_new_keys(server: Server) -> None:
+    """Wait for sets that have one of 100 held keys each."""
+    with flooder(server) as client:
+        client.execute(acquire(next(REQUEST_IDS), key(n)) for n in range(100))
+    sets = (acquire(next(REQUEST_IDS), key(n % 100), *set_of(n)[1:]) for n in count())
+    send_until_refused(server, sets)
+
+
+def sets_of_held_keys(server: Server) -> None:
+    """Ask for the same 100 sets again and again."""
+    sets = [[key(16 * n + place) for place in range(16)] for n in range(100)]
+    send_until_refused(server, (acquire(next(REQUEST_IDS), *keys) for keys in cycle(sets)))
+
+
+EACH_LEAK = pytest.mark.parametrize(
+    "leak", [exclusive_keys, semaphores, sets_of_new_keys, sets_of_held_keys]
+)
+
+
+def size_of_table(server: Server) -> tuple[float, float]:
+    return gauge(server, "held_keys"), gauge(server, "waiters")
+
+
+def outrun_the_trailing_log(leader: Server) -> None:
+    """Write more than a node keeps for its followers, with requests that a full table takes."""
+    with flooder(leader) as client:
+        client.execute(release(1, 1, key(0)) for _ in range(125_000))
+
+
+@EACH_LEAK
+def test_a_leak_is_refused_in_memory_mode(program: list[str], leak: Leak) -> None:
+    size_mib = 128 if program == PYTHON else CAP_MIB
+    with Server(capped(program, size_mib), data_dir="off", **KEEPS_WAITERS) as server:
+        leak(server)
+        assert answer(server, key(0)) == c.REPLY_TIMED_OUT
+
+
+@EACH_LEAK
+def test_a_full_server_makes_backups_and_restarts(
+    program: list[str], leak: Leak, tmp_path: Path
+) -> None:
+    with durable(with_admin_cap(program), tmp_path / "data", **ADMIN, **KEEPS_WAITERS) as server:
+        leak(server)
+        # The alert on limits needs this count.
+        assert re.search(r'result="overloaded"} [1-9]', server.get("/metrics", WAIT_S))
+        size = size_of_table(server)
+        for name in ("before", "after"):
+            back_up(server, tmp_path / name)
+            server.kill()
+            server.start()
+            assert answer(server, key(0)) == c.REPLY_TIMED_OUT
+            assert size_of_table(server) == size
+
+
+@sampled_in_python("Its followers take long to fill.")
+@EACH_LEAK
+def test_a_full_follower_installs_the_leaders_snapshot(
+    program: list[str], leak: Leak, tmp_path: Path
+) -> None:
+    with Cluster(with_admin_cap(program), tmp_path, **ADMIN, **KEEPS_WAITERS) as cluster:
+        cluster.launch(0, 1, 2)
+        leader = cluster.leading()
+        leak(leader)
+        size = size_of_table(leader)
+        slot = (cluster.nodes.index(leader) + 1) % 3
+        eventually(lambda: size_of_table(cluster.nodes[slot]) == size, "the follower is full")
+        # With a snapshot of its own, the follower starts with a full table.
+        back_up(cluster.nodes[slot], tmp_path / "of-follower")
+        cluster.stop(slot)
+        outrun_the_trailing_log(cluster.leading())
+        back_up(cluster.leading(), tmp_path / "of-leader")
+        cluster.launch(slot)
+        follower = cluster.nodes[slot]
+        follower.logs("snapshot_installed")
+        back_up(follower, tmp_path / "installed")
+        assert size_of_table(follower) == size
+
+
+@only_ticketingd("The Python server's limits are those of 1.1.0.")
+def test_a_table_above_the_limits_survives(program: list[str], tmp_path: Path) -> None:
+    """Release 1.1.0 admitted this much under the cap."""
+    limits = {"max_held_keys": "52000", "max_waiters": "19000"}
+    with durable(program, tmp_path / "data", **limits, **KEEPS_WAITERS) as server:
+        semaphores(server)
+    with durable(with_admin_cap(program), tmp_path / "data", **ADMIN, **KEEPS_WAITERS) as server:
+        assert answer(server, b"new") == c.REPLY_OVERLOADED
+        assert size_of_table(server) == (52_000, 19_000)
+        server.kill()
+        server.start()
+        assert answer(server, key(51_999)) == c.REPLY_TIMED_OUT
