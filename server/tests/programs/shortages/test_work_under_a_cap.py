@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import count, cycle, islice
 from pathlib import Path
 
@@ -89,10 +90,18 @@ def size_of_table(server: Server) -> tuple[float, float]:
     return gauge(server, "held_keys"), gauge(server, "waiters")
 
 
-def outrun_the_trailing_log(leader: Server) -> None:
+def outrun_the_trailing_log(cluster: Cluster) -> None:
     """Write more than a node keeps for its followers, with requests that a full table takes."""
-    with flooder(leader) as client:
-        client.execute(release(1, 1, key(0)) for _ in range(125_000))
+    releases = [release(1, 1, key(0))] * 5_000
+
+    def write() -> bool:
+        # On a busy machine, the leader may change.
+        with suppress(ConnectionError), flooder(cluster.leading()) as client:
+            return set(client.execute(releases)) == {c.REPLY_NOT_HELD}
+        return False
+
+    for _ in range(25):
+        eventually(write, "the leader logs the requests")
 
 
 @EACH_LEAK
@@ -135,8 +144,9 @@ def test_a_full_follower_installs_the_leaders_snapshot(
         # With a snapshot of its own, the follower starts with a full table.
         back_up(cluster.nodes[slot], tmp_path / "of-follower")
         cluster.stop(slot)
-        outrun_the_trailing_log(cluster.leading())
-        back_up(cluster.leading(), tmp_path / "of-leader")
+        outrun_the_trailing_log(cluster)
+        for number, node in enumerate(cluster.running):
+            back_up(node, tmp_path / f"of-peer-{number}")
         cluster.launch(slot)
         follower = cluster.nodes[slot]
         follower.logs("snapshot_installed")
