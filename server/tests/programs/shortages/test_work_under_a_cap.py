@@ -129,29 +129,40 @@ def test_a_full_server_makes_backups_and_restarts(
             assert size_of_table(server) == size
 
 
+def fill_and_send_a_snapshot(cluster: Cluster, leak: Leak, tmp_path: Path) -> None:
+    cluster.launch(0, 1, 2)
+    leader = cluster.leading()
+    leak(leader)
+    size = size_of_table(leader)
+    slot = (cluster.nodes.index(leader) + 1) % 3
+    eventually(lambda: size_of_table(cluster.nodes[slot]) == size, "the follower is full")
+    # With a snapshot of its own, the follower starts with a full table.
+    back_up(cluster.nodes[slot], tmp_path / "of-follower")
+    cluster.stop(slot)
+    outrun_the_trailing_log(cluster)
+    for number, node in enumerate(cluster.running):
+        back_up(node, tmp_path / f"of-peer-{number}")
+    cluster.launch(slot)
+    follower = cluster.nodes[slot]
+    follower.logs("snapshot_installed")
+    back_up(follower, tmp_path / "installed")
+    assert size_of_table(follower) == size
+
+
 @sampled_in_python("Its followers take long to fill.")
 @EACH_LEAK
 def test_a_full_follower_installs_the_leaders_snapshot(
     program: list[str], leak: Leak, tmp_path: Path
 ) -> None:
     with Cluster(with_admin_cap(program), tmp_path, **ADMIN, **KEEPS_WAITERS) as cluster:
-        cluster.launch(0, 1, 2)
-        leader = cluster.leading()
-        leak(leader)
-        size = size_of_table(leader)
-        slot = (cluster.nodes.index(leader) + 1) % 3
-        eventually(lambda: size_of_table(cluster.nodes[slot]) == size, "the follower is full")
-        # With a snapshot of its own, the follower starts with a full table.
-        back_up(cluster.nodes[slot], tmp_path / "of-follower")
-        cluster.stop(slot)
-        outrun_the_trailing_log(cluster)
-        for number, node in enumerate(cluster.running):
-            back_up(node, tmp_path / f"of-peer-{number}")
-        cluster.launch(slot)
-        follower = cluster.nodes[slot]
-        follower.logs("snapshot_installed")
-        back_up(follower, tmp_path / "installed")
-        assert size_of_table(follower) == size
+        fill_and_send_a_snapshot(cluster, leak, tmp_path)
+
+
+@only_ticketingd("The Python server's limits leave room for a second table.")
+def test_a_follower_needs_no_room_for_two_tables(program: list[str], tmp_path: Path) -> None:
+    settings = {"max_held_keys": "52000", "max_waiters": "100", **ADMIN, **KEEPS_WAITERS}
+    with Cluster(with_admin_cap(program), tmp_path, **settings) as cluster:
+        fill_and_send_a_snapshot(cluster, semaphores, tmp_path)
 
 
 @only_ticketingd("The Python server's limits are those of 1.1.0.")
