@@ -52,7 +52,7 @@ _USUAL_PROCESS = 38 * MIB
 _USUAL_HELD_KEY = 576
 _USUAL_WAITER_IN_PYTHON = 900
 _USUAL_WAITER_COMPILED = 256
-_USUAL_IN_SNAPSHOTS = 950
+_USUAL_IN_SNAPSHOTS = 1_200
 """What a data directory adds to each, because copying a table makes several copies of the file."""
 _USUAL_LOG_COPIES = 2.25
 _USUAL_REPLAYED_KEY = 2_500

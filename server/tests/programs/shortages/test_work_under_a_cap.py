@@ -165,7 +165,7 @@ def test_a_follower_needs_no_room_for_two_tables(program: list[str], tmp_path: P
         fill_and_send_a_snapshot(cluster, semaphores, tmp_path)
 
 
-@only_ticketingd("The Python server's limits are those of 1.1.0.")
+@only_ticketingd("The figures are those of its limits.")
 def test_a_table_above_the_limits_survives(program: list[str], tmp_path: Path) -> None:
     """Release 1.1.0 admitted this much under the cap."""
     limits = {"max_held_keys": "52000", "max_waiters": "19000"}
