@@ -79,7 +79,7 @@ class AddressNotes:
             left_s = max(0.0, other.ends_s - time.monotonic())
             text = (
                 f"this server accepts no client for {left_s:.0f} s, because {WHY_WAITING}. The note"
-                " names that data; to use it, set --data-dir. If no key is held, delete the note,"
+                " names that data; to use it, set --data-dir. If no key is held, delete the notes,"
                 " or start with --restart-grace 0"
             )
             fields = {"left_s": round(left_s, 3), "note": other.path}
@@ -174,6 +174,7 @@ class _Files:
                     self._own[place] = tempfile.mkstemp(prefix=prefix, dir=_FOLDER)
                     # The text is only for people, and a full disk may still take an empty note.
                     with suppress(OSError):
+                        os.fchmod(self._own[place][0], 0o644)
                         os.write(self._own[place][0], self._text + b"\n")
                 os.utime(self._own[place][0], (time.time(), time.time() + _AHEAD_S))
 
@@ -204,8 +205,16 @@ async def _is_set_in_time(event: asyncio.Event) -> bool:
 
 
 def _place(address: Address) -> tuple[str, str]:
-    """Return the port or a digest of the socket's path, and the host."""
+    """Return the port with its network, or a digest of the socket's path, and the host."""
     if address.is_unix:
         path = os.fsencode(os.path.realpath(address.path))
         return hashlib.sha256(path).hexdigest()[:16], _ANY_HOST
-    return str(address.port), _ANY_HOST if address.is_wildcard else address.host
+    return f"{address.port}.{_network()}", _ANY_HOST if address.is_wildcard else address.host
+
+
+def _network() -> int:
+    """Return the number of the network namespace, because containers may share /tmp."""
+    try:
+        return os.stat("/proc/self/ns/net").st_ino
+    except OSError:
+        return 0

@@ -10,7 +10,7 @@ UNSET = dict.fromkeys(("TICKETING_DATA_DIR", "TICKETING_RESTART_GRACE", "TICKETI
 
 
 def notes_at(address: str) -> list[Path]:
-    return list(Path("/tmp").glob(f".ticketing-note,{address.rpartition(':')[2]},*"))
+    return list(Path("/tmp").glob(f".ticketing-note,{address.rpartition(':')[2]}.*"))
 
 
 def unused_address() -> str:

@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import socket
+import sys
 import time
 from contextlib import closing, suppress
 from pathlib import Path
@@ -44,7 +45,8 @@ def awaited_note(server: Server) -> tuple[Path, float]:
 
 
 def plant_note(address: str, left_s: float, host: str = "any") -> Path:
-    note = Path(f"/tmp/.ticketing-note,{address.rpartition(':')[2]},{host},1,{left_s}")
+    network = os.stat("/proc/self/ns/net").st_ino if sys.platform == "linux" else 0
+    note = Path(f"/tmp/.ticketing-note,{address.rpartition(':')[2]}.{network},{host},1,{left_s}")
     note.touch()
     os.utime(note, (0, time.time() + left_s))
     return note
@@ -72,6 +74,7 @@ def test_it_waits_for_the_keys_of_other_data(program, tmp_path, address, end, se
     with closing(bare(program, tmp_path / "second", listen=address)) as second:
         note, left_s = awaited_note(second)
         assert 0 < left_s <= 32
+        assert note.stat().st_mode & 0o004, "the next server may have another user"
         assert ("memory" if settings else f"{tmp_path}/first/") in note.read_text()
         with socket.create_connection(first.address, WAIT_S) as early:
             ends_s = time.time() + 2
@@ -168,6 +171,19 @@ def test_ended_notes_are_deleted_and_others_are_ignored(program, tmp_path, addre
     link.symlink_to(elsewhere)
     assert_grants_at_once(bare(program, tmp_path, listen=address))
     assert [ended.exists(), elsewhere.exists(), link.exists()] == [False, True, True]
+
+
+@needs_root
+def test_it_ignores_a_server_at_the_same_port_of_another_network(program, tmp_path, address):
+    """Containers can share /tmp. A wait for a live neighbour would outlast every default lease."""
+    with bare(program, tmp_path / "first", listen=address) as neighbour:
+        hold_a_key(neighbour)
+        eventually(lambda: notes_at(address), "the neighbour leaves a note")
+        isolated = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+        with closing(bare([*isolated, *program], tmp_path / "second", listen=address)) as server:
+            server.begin()
+            eventually(lambda: server.logged("other_data| is ready| has started"), "it starts")
+            assert not server.logged("other_data")
 
 
 @needs_root

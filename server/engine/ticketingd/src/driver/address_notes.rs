@@ -8,6 +8,8 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
+#[cfg(unix)]
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{channel, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant, SystemTime};
@@ -85,7 +87,7 @@ impl AddressNotes {
 
 /// One of the server's addresses.
 struct Place {
-    /// The port, or a digest of the socket's path.
+    /// The port with its network, or a digest of the socket's path.
     name: String,
     host: String,
     note: Option<(PathBuf, File)>,
@@ -95,9 +97,9 @@ impl Place {
     fn of(address: &Address) -> Self {
         let (name, host) = match address {
             Address::Tcp(host, port) if host == "0.0.0.0" || host == "::" => {
-                (port.to_string(), ANY_HOST)
+                (format!("{port}.{}", network()), ANY_HOST)
             }
-            Address::Tcp(host, port) => (port.to_string(), host.as_str()),
+            Address::Tcp(host, port) => (format!("{port}.{}", network()), host.as_str()),
             Address::Unix(path) => {
                 let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
                 let sum = digest(&SHA256, path.as_os_str().as_encoded_bytes());
@@ -214,11 +216,20 @@ impl Files {
     }
 }
 
+/// Return the number of the network namespace, because containers may share /tmp.
+#[cfg(unix)]
+fn network() -> u64 {
+    fs::metadata("/proc/self/ns/net").map_or(0, |found| found.ino())
+}
+
+#[cfg(not(unix))]
+fn network() -> u64 {
+    0
+}
+
 /// Return when a note ends. Anybody can set a file's time, but not the time of that change.
 #[cfg(unix)]
 fn end_of(note: &Metadata) -> Option<SystemTime> {
-    use std::os::unix::fs::MetadataExt;
-
     let changed = Duration::new(note.ctime().try_into().ok()?, note.ctime_nsec() as u32);
     let latest = SystemTime::UNIX_EPOCH.checked_add(changed + AHEAD)?;
     note.is_file().then_some(note.modified().ok()?.min(latest))

@@ -33,7 +33,10 @@ where
             None => u64::from_be_bytes(random()),
         };
         let [bound, ..] = self.addresses();
-        let notes = AddressNotes::start(settings, &bound, identity)?;
+        let notes = match AddressNotes::start(settings, &bound, identity) {
+            Err(_) if !settings.waits_for_notes => return Ok(true),
+            started => started?,
+        };
         if settings.waits_for_notes {
             match notes.others.recv_timeout(TIMEOUT) {
                 Ok(Some(other)) if !self.wait_for(&other, &notes, signals)? => {
@@ -63,7 +66,7 @@ where
         let left = other.ends.saturating_duration_since(Instant::now());
         let text = format!(
             "this server accepts no client for {:.0} s, because {WHY_WAITING}. The note names that \
-             data; to use it, set --data-dir. If no key is held, delete the note, or start with \
+             data; to use it, set --data-dir. If no key is held, delete the notes, or start with \
              --restart-grace 0",
             left.as_secs_f64()
         );
