@@ -9,6 +9,7 @@ from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.wire import KEEP_ALIVE
 from ticketing_server.raft.messages import Snapshot
+from ticketing_server.storage.store import MIB
 from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
@@ -16,6 +17,7 @@ from tests.cluster.node_network import SECOND, granted
 from tests.cluster.scripted_host import ScriptedHost, elect_leader, run_together
 from tests.cluster.workloads import acquire_frame
 from tests.dispatcher.dispatcher_driver import SPEC, Peered
+from tests.programs.flood import long_keys
 
 ALONE = {"is_durable_alone": True, "slots": 1, "addresses": (b"a:1",)}
 FEW_KEYS_BYTES = 2_000
@@ -115,6 +117,57 @@ def test_leases_that_end_one_by_one_share_entries(node_kind: Program) -> None:
     host.pass_time(430)
     assert host.held_keys == 20
     assert host.node.raft.log.last_index - last_index < 40
+
+
+def restart_with(host: SmallDiskHost, free_bytes: int) -> Peered:
+    """Start the server again, and send a request before it has applied its log."""
+    host.start()
+    host.node.started_with(free_bytes)
+    client = host.connect(client=2)
+    host.feed(client, acquire_frame(b"early"))
+    # The log has taken a new segment, so the node hears of no shortage.
+    ScriptedHost.settle(host)
+    return client
+
+
+def test_a_restart_gives_requests_no_space_that_must_end_leases(node_kind: Program) -> None:
+    host = filled_server(node_kind, [10] * 40)
+    for _ in range(3):
+        ((_, error),) = restart_with(host, 5 * MIB).take()
+        assert (error.get("code"), host.held_keys) == (c.ERROR_NOT_SERVING, 40)
+    host.pass_time(15)
+    assert (host.held_keys, host.is_filled) == (0, False)
+
+
+@pytest.mark.parametrize(("free_bytes", "is_tested"), [(5 * MIB, True), (9 * MIB, False)])
+def test_a_restart_refuses_nothing_if_the_snapshot_fits(
+    node_kind: Program, free_bytes: int, is_tested: bool
+) -> None:
+    host = SmallDiskHost(node_kind, **ALONE)
+    leak(host, [10] * 40)
+    granted(restart_with(host, free_bytes).take())
+    assert (host.node.raft.snapshot is not None) == is_tested
+
+
+def test_a_large_snapshot_is_replaced_once_the_table_has_shrunk(node_kind: Program) -> None:
+    """Otherwise, a follower for which it is too large would get no other."""
+    host = SmallDiskHost(node_kind, **ALONE)
+    client = host.connect(client=1)
+    for number in range(600):
+        fields = {"wait_ms": 0, "lease_ms": 5_000, "keys": long_keys(number, 16)}
+        host.feed(
+            client, encode(SPEC, "client", "acquire_set", {"request_id": 1 + number, **fields})
+        )
+        host.settle()
+    host.node.request_snapshot()
+    host.settle()
+    host.restart()
+    large = host.node.raft.snapshot
+    assert len(host.store.read_snapshot(large.index)) > MIB
+    host.pass_time(3)
+    assert host.node.raft.snapshot == large
+    host.pass_time(5)
+    assert len(host.store.read_snapshot(host.node.raft.snapshot.index)) < MIB // 2
 
 
 @pytest.fixture

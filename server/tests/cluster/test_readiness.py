@@ -160,3 +160,34 @@ def test_a_follower_with_a_full_disk_counts_as_behind_and_its_leader_does_not(
     follower.node.disk_full(is_full=True, now_ns=follower.now)
     assert (why_behind(follower), why_behind(leader)) == ("the disk is full", "")
     assert leader.node.readiness.has_been_current
+
+
+def test_a_leader_is_ready_only_while_a_majority_has_disk_space(node_kind: Program) -> None:
+    network = founded(node_kind)
+    leader = network.leader()
+    one, other = leader.followers()
+    one.node.disk_full(True, network.now)
+    network.run(5 * SECOND)
+    assert leader.node.readiness.why_not() == ""
+
+    other.node.disk_full(True, network.now)
+    network.run(2 * SECOND)
+    assert leader.node.readiness.why_not() == "", "a snapshot may be about to free some space"
+    network.run(2 * SECOND)
+    assert "too few nodes have disk space" in leader.node.readiness.why_not()
+
+    one.node.disk_full(False, network.now)
+    network.run(200 * MS)
+    assert leader.node.readiness.why_not() == ""
+
+
+def test_a_leader_is_not_ready_with_one_follower_full_and_the_other_down(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind)
+    leader = network.leader()
+    full, down = leader.followers()
+    full.node.disk_full(True, network.now)
+    network.crash(down)
+    network.run(4 * SECOND)
+    assert "too few nodes have disk space" in leader.node.readiness.why_not()

@@ -282,6 +282,25 @@ def test_a_snapshot_refused_on_a_full_disk_is_sent_again_when_there_is_space(
     network.assert_replicas_agree()
 
 
+def test_a_follower_counts_as_full_until_it_is_given_a_snapshot_that_fits(
+    node_kind: Program,
+) -> None:
+    network = founded(node_kind, policy=POLICY)
+    leader = network.leader()
+    lagging = leader.followers()[0]
+    network.isolate(lagging)
+    acquire_keys(network, leader, clients=20)
+    lagging.node.snapshot_lacks_space(network.now)
+    lagging.node.disk_full(False, network.now)  # This is only about the log.
+    lagging.turn()
+    assert lagging.node.raft.is_full
+    assert "snapshot_refused" in lagging.events
+    network.heal()
+    network.run(SECOND)
+    assert not lagging.node.raft.is_full
+    network.assert_replicas_agree()
+
+
 @pytest.mark.parametrize("policy", [SnapshotPolicy(), SnapshotPolicy(copy_cost=-1)])
 def test_a_snapshot_waits_until_its_last_entry_is_synced(
     node_kind: Program, policy: SnapshotPolicy

@@ -329,6 +329,14 @@ impl PyNode {
         self.run(|node| node.disk_full(is_full, DISK_FULL, now_ns))
     }
 
+    fn started_with(&self, free_bytes: usize) -> PyResult<()> {
+        self.run(|node| node.started_with(free_bytes))
+    }
+
+    fn snapshot_lacks_space(&self, now_ns: u64) -> PyResult<()> {
+        self.run(|node| node.snapshot_lacks_space(now_ns))
+    }
+
     fn log_gone(&self, now_ns: u64) -> PyResult<()> {
         self.run(|node| node.log_gone(now_ns))
     }

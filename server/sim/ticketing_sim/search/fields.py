@@ -133,6 +133,7 @@ FIELDS = {
         "state match match_round is_reverted next slot round answered paused paused_round snapshot"
         " snapshot_ns delivery has_given_way _inflight _inflight_bytes",
         heard_ns=_aged(1),
+        had_space_ns=_cleared(NOW_NS),
         leader_lease_until_ns=_deadline,
     ),
     "Delivery": _fields(

@@ -10,6 +10,12 @@ BEHIND_ENTRIES_MAX = 1_000
 
 A follower under load always lacks a few, and its readiness must not flicker.
 """
+_NO_SPACE_NS = 3 * 10**9
+"""A leader stays ready for this long without a majority that has space for entries.
+
+A node is briefly full while it replaces its log with a snapshot, and a leader that a majority
+doesn't answer at all steps down sooner.
+"""
 
 
 class Readiness:
@@ -72,4 +78,14 @@ class Readiness:
             )
         if self._caught_up_at is None or raft.stable_index < self._caught_up_at:
             return "this node is catching up with the leader"
+        if raft.role == LEADER and self._voters_with_space() < raft.configuration.majority:
+            return "too few nodes have disk space for the log, so nothing can be granted"
         return ""
+
+    def _voters_with_space(self) -> int:
+        """Count the voters that take this leader's entries, including the leader."""
+        raft = self._raft
+        return sum(
+            voter == raft.node_id or raft.now_ns - raft.peers[voter].had_space_ns < _NO_SPACE_NS
+            for voter in raft.history.voters
+        )

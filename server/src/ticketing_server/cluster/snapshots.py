@@ -17,11 +17,16 @@ from ticketing_server.cluster.snapshot_sizes import COST_BYTES, WAITING_SET_BYTE
 from ticketing_server.cluster.values import Compacted, SnapshotPolicy
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.messages import Entry, Snapshot
+from ticketing_server.storage.store import DEFAULT_SIZES
 from ticketing_server.table.deadlines import NEVER
 
 _QUICK_COPY_FACTOR = 5
 """A copy of up to this many times `SnapshotPolicy.copy_cost` is too short to cause an election."""
 _RETRY_NS = 10**9
+_LARGE_FILE_BYTES = 1 << 20
+"""A snapshot of at least this size is replaced once the table has shrunk to less than half."""
+_START_LOG_BYTES = 2 * DEFAULT_SIZES.first
+"""The space that a start needs beside a snapshot: a segment for requests, and one to end leases."""
 
 
 class _InProgress(NamedTuple):
@@ -70,6 +75,10 @@ class Snapshots:
 
         The log takes that space, but only to end leases. This lasts until a snapshot is stored.
         """
+        self.free_at_start: int | None = None
+        """The disk's free space at the start, until it has been compared with the whole table."""
+        self.is_testing_space = False
+        """Whether that space was short, so that the node finds out whether a snapshot fits."""
         self._raft = raft
         self._replica = replica
         self._policy = policy
@@ -80,8 +89,8 @@ class Snapshots:
         self._counted_from = 0
         """The log's position when the last snapshot was begun."""
         self._file_bytes = file_bytes
-        self._begun_bytes_max = 0
-        """`_file_bytes_max` when the last snapshot was begun."""
+        self._begun_bytes_max = file_bytes
+        """`_file_bytes_max` when the last snapshot was begun, or its size if it was loaded."""
         self._in_progress: _InProgress | None = None
         """The snapshot in progress, if any."""
         self._copy: _IncrementalCopy | None = None
@@ -132,6 +141,27 @@ class Snapshots:
         return COST_BYTES * table.copy_cost() + for_sets
 
     @property
+    def delays_requests(self) -> bool:
+        """Whether requests must wait, because they might take the space that ends leases.
+
+        A node doesn't remember whether it had stopped its log, and a start takes a new segment.
+        """
+        free_bytes = self.free_at_start
+        if free_bytes is None:
+            return self.is_testing_space
+        return free_bytes < _START_LOG_BYTES + max(self._file_bytes, self._file_bytes_max())
+
+    def check_space_at_start(self) -> None:
+        """Begin a snapshot if the space is short. Call this once the table is up to date."""
+        if self.free_at_start is None:
+            return
+        snapshot = self._raft.snapshot
+        if self.delays_requests and self._replica.index > (snapshot.index if snapshot else 0):
+            self.is_testing_space = True
+            self._begin(is_copied=True)
+        self.free_at_start = None
+
+    @property
     def has_failed(self) -> bool:
         """Whether the latest snapshot couldn't be stored, and waits for another attempt."""
         return self.retry_ns != NEVER
@@ -158,8 +188,9 @@ class Snapshots:
         Any local snapshot still in progress is now stale and will be discarded.
         """
         self._replica = replica
-        self._file_bytes = file_bytes
+        self._file_bytes = self._begun_bytes_max = file_bytes
         self._in_progress = self._copy = self._unstored = None
+        self.is_testing_space = False
         self._is_file_bad = self._is_log_bad = self.needs_smaller_table = False
         self.retry_ns = NEVER
         self.log_usage.cover(self.log_usage.position, file_bytes)
@@ -228,7 +259,8 @@ class Snapshots:
             ):
                 self._begin(is_copied=True)
         elif self.is_requested or (
-            not is_unstored and (used_eighths >= SNAPSHOT_DUE or self._has_grown())
+            not is_unstored
+            and (used_eighths >= SNAPSHOT_DUE or self._has_grown() or self._has_halved())
         ):
             if replica.index <= (raft.snapshot.index if raft.snapshot is not None else 0):
                 return
@@ -248,6 +280,11 @@ class Snapshots:
             self.log_usage.position - self._counted_from >= policy.files * self._file_bytes
         )
         return (is_due and is_worth_it) or self._bytes >= policy.bytes_max
+
+    def _has_halved(self) -> bool:
+        """Return whether a new snapshot would be much smaller. A follower may need that."""
+        last_bytes = min(self._file_bytes, self._begun_bytes_max)
+        return last_bytes >= _LARGE_FILE_BYTES and 2 * self._file_bytes_max() < last_bytes
 
     def _can_copy(self, factor: int) -> bool:
         return self._replica.table.copy_cost() <= factor * self._policy.copy_cost
@@ -303,6 +340,7 @@ class Snapshots:
             self.log_usage.cover(self._unstored.position, self._file_bytes)
             self._unstored = None
             self.needs_smaller_table = False
+        self.is_testing_space = False
         self.retry_ns = NEVER if is_stored else now_ns + _RETRY_NS
 
     def _trailing(self, index: int) -> int:

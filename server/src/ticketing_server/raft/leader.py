@@ -223,6 +223,8 @@ class Leader:
         node = self._node
         peer = self._heard_from(message)
         received = None if message.received is None else max(message.received, peer.match)
+        if received is not None:
+            peer.had_space_ns = node.now_ns
         if message.is_receiving:
             # However slow the link is, another leader or another attempt would only start again.
             received = None

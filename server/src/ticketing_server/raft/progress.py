@@ -52,6 +52,8 @@ class Progress:
 
         Until the first reply arrives, this is the time at which this object was created.
         """
+        self.had_space_ns = now_ns
+        """Like `heard_ns`, but of the last heartbeat reply that showed space for entries."""
         self.answered = False
         """Whether the peer has replied in this term, and isn't reverted."""
         self.leader_lease_until_ns = 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import struct
 import time
 from collections.abc import Callable
@@ -13,11 +14,13 @@ import pytest
 from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_conformance.time_scale import TIME_SCALE
 from ticketing_server.protocol import constants_gen as c
+from ticketing_server.raft.timing import Timing
 
 from tests.patience import readiness, wait_until_ready
-from tests.programs.durable_servers import answer, durable
-from tests.programs.flood import acquire, flooder, frame, long_keys
-from tests.programs.servers import Server, gauge
+from tests.programs.admin_tool import back_up, give_lead
+from tests.programs.durable_servers import FILLER, answer, durable, outrun_the_trailing_log
+from tests.programs.flood import acquire, cancel, flooder, frame, long_keys
+from tests.programs.servers import ADMIN, Cluster, Server, gauge, state
 from tools.testing.small_disks import MIB, small_disk
 
 pytestmark = pytest.mark.slow
@@ -88,3 +91,84 @@ def test_leases_end_and_nothing_is_granted_until_the_snapshot_fits(
         server.kill()
         server.start()
         assert answer(server, b"quiet") == answer(server, b"refused") == c.REPLY_TIMED_OUT
+
+
+def test_restarts_leave_the_space_that_ends_leases(program: list[str], tmp_path: Path) -> None:
+    with (
+        small_disk(tmp_path / "disk", 32) as disk,
+        durable([*disk.prefix, *program], tmp_path / "disk/data") as server,
+    ):
+        assert answer(server, b"quiet") == c.REPLY_GRANTED
+        leak(server, lambda: "table_too_large" in server.log)
+        keys = gauge(server, "held_keys")
+        for _ in range(3):
+            server.kill()
+            server.start()
+            # A request that waits at the start must not slip through either.
+            assert answer(server, b"refused") == c.REPLY_ERROR
+            assert gauge(server, "held_keys") <= keys
+        wait_for_leases(server)
+        wait_until_ready(server)
+        assert answer(server, b"refused") == c.REPLY_GRANTED
+        assert answer(server, b"quiet") == c.REPLY_TIMED_OUT
+
+
+@pytest.mark.parametrize("relief", ["tickets end", "space is added"])
+def test_a_follower_catches_up_after_a_snapshot_that_did_not_fit(
+    program: list[str], relief: str, tmp_path: Path
+) -> None:
+    sets = {number: long_keys(number, 16) for number in range(1_000, 2_000)}
+    with (
+        small_disk(tmp_path / "2", 32) as disk,
+        Cluster(program, tmp_path, keepalive="1h", **ADMIN) as cluster,
+    ):
+        leader, _, follower = cluster.nodes
+        follower.program = [*disk.prefix, *program]
+        cluster.start()
+        give_lead(cluster, 0)
+        cluster.stop(2)
+        ballast = disk.fill()
+        os.truncate(ballast, ballast.stat().st_size - MIB)
+        with flooder(leader) as client:
+            client.execute(acquire(number, *keys) for number, keys in sets.items())
+            outrun_the_trailing_log(leader)
+            back_up(leader, tmp_path / "backup")
+            follower.start()
+            eventually(lambda: readiness(follower) == "the disk is full", "it lacks space")
+            assert readiness(leader) == "ready"
+            if relief == "space is added":
+                ballast.unlink()
+                wait_until_ready(follower)
+            else:
+                client.execute(cancel(number, keys[0]) for number, keys in sets.items())
+                wait_until_ready(follower, wait_s=Timing().snapshot_retry_ns / 1e9 + WAIT_S)
+            eventually(lambda: state(follower) == state(leader), "it catches up")
+
+
+def test_no_node_is_ready_while_most_disks_are_full(program: list[str], tmp_path: Path) -> None:
+    with (
+        small_disk(tmp_path / "1", 32) as one,
+        small_disk(tmp_path / "2", 32) as two,
+        Cluster(program, tmp_path, keepalive="1h", **ADMIN) as cluster,
+    ):
+        leader, *followers = cluster.nodes
+        for follower, disk in zip(followers, (one, two), strict=True):
+            follower.program = [*disk.prefix, *program]
+        cluster.start()
+        give_lead(cluster, 0)
+        ballast = one.fill()
+        two.fill()
+        with flooder(leader) as client:
+            # The followers stop at 2 MiB, so some of these requests get no reply.
+            client.socket.settimeout(1)
+            give_up_s = time.monotonic() + WAIT_S
+            while any(readiness(follower) == "ready" for follower in followers):
+                assert time.monotonic() < give_up_s, "the followers' logs have room"
+                with suppress(TimeoutError):
+                    list(client.ask(FILLER))
+        eventually(lambda: "too few nodes" in readiness(leader), "the leader isn't ready")
+        assert "ready" not in map(readiness, followers)
+
+        ballast.unlink()
+        wait_until_ready(leader, followers[0])
+        assert answer(leader, b"key") == c.REPLY_GRANTED

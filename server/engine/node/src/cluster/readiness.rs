@@ -1,10 +1,15 @@
 //! Decides whether the cluster can rely on a node, so that another one may be stopped.
 
 use crate::raft::core::Raft;
+use crate::SECOND;
 
 /// A node that has caught up stays ready until it lacks this many committed entries. A follower
 /// under load always lacks a few, and its readiness must not flicker.
 const BEHIND_ENTRIES_MAX: u64 = 1_000;
+/// A leader stays ready for this long without a majority that has space for entries. A node is
+/// briefly full while it replaces its log with a snapshot, and a leader that a majority doesn't
+/// answer at all steps down sooner.
+const NO_SPACE_NS: u64 = 3 * SECOND;
 
 #[derive(Default)]
 pub struct Readiness {
@@ -61,9 +66,23 @@ impl Readiness {
                 raft.timing.replace_ns as f64 / 1e9
             ));
         }
+        if raft.is_leader() && voters_with_space(raft) < raft.configuration().majority() {
+            return Some(
+                "too few nodes have disk space for the log, so nothing can be granted".into(),
+            );
+        }
         let is_behind = self
             .caught_up_at
             .is_none_or(|index| raft.stable_index() < index);
         is_behind.then(|| "this node is catching up with the leader".into())
     }
+}
+
+/// Count the voters that take this leader's entries, including the leader.
+fn voters_with_space(raft: &Raft) -> usize {
+    let others = raft.peers().iter().filter(|peer| {
+        raft.now_ns - peer.had_space_ns < NO_SPACE_NS
+            && raft.other_voters().any(|voter| voter == peer.node_id)
+    });
+    1 + others.count()
 }

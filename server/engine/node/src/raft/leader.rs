@@ -334,6 +334,9 @@ impl Leader {
         let peer = &mut self.peers[position];
         let now_ns = node.now_ns;
         let mut received = message.received.map(|received| received.max(peer.matched));
+        if received.is_some() {
+            peer.had_space_ns = now_ns;
+        }
         // However slow the link is, another leader or another attempt would only start the transfer
         // again.
         if message.is_receiving {

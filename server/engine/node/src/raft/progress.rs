@@ -67,6 +67,8 @@ pub struct Progress {
     pub snapshot: Option<Snapshot>,
     /// When `snapshot` was sent, or when the peer last said that bytes were arriving.
     pub snapshot_ns: u64,
+    /// When a heartbeat reply last showed space for entries, or else when this record was made.
+    pub had_space_ns: u64,
     /// Whether entries reach the peer at all, synced or not.
     pub delivery: Delivery,
     /// See `HeartbeatReply::has_given_way`. Such a peer is the last choice as a successor.
@@ -98,6 +100,7 @@ impl Progress {
             leader_lease_until_ns: 0,
             snapshot: None,
             snapshot_ns: 0,
+            had_space_ns: now_ns,
             delivery: Delivery::default(),
             has_given_way: false,
             paused: false,

@@ -19,6 +19,7 @@ use ticketing_node::raft::succession::Succession;
 use ticketing_node::storage::reader::{Reader, SnapshotError};
 use ticketing_node::storage::stop_files::StopFile;
 
+use super::disk::space::Space;
 use super::disk::writer::{self, Job, Writer};
 use super::peers::Peers;
 use crate::driver::os::system;
@@ -43,8 +44,10 @@ pub enum Event {
     /// The file of the stored snapshot at this index, or None if a newer one has replaced it. The
     /// message is the `InstallSnapshot` that the file is for, if any.
     SnapshotRead(u64, Result<Option<Vec<u8>>, SnapshotError>, Option<Message>),
-    /// The snapshot that a leader has sent.
-    SnapshotDecoded(Message, File, Box<ReadSnapshot>),
+    /// The snapshot that a leader has sent, and its table if there was memory for that.
+    SnapshotDecoded(Message, File, Option<Box<ReadSnapshot>>),
+    /// A leader's snapshot that doesn't fit on the disk.
+    SnapshotTooLarge(Message, File),
 }
 
 /// Hands an event to the event loop, from any thread.
@@ -117,10 +120,21 @@ impl RealIo {
     }
 
     /// Decode a snapshot from the leader, so that this node can answer heartbeats meanwhile.
-    pub fn decode_snapshot(&self, message: Message, file: File) {
+    /// With `space`, first check that it fits. Without memory for a second table, leave the
+    /// decoding to the node, which frees its own table first.
+    pub fn decode_snapshot(
+        &self,
+        message: Message,
+        file: File,
+        space: Option<Arc<Space>>,
+        has_memory: bool,
+    ) {
         self.read_on(&self.reading, move |_| {
-            let read = snapshot_file::read(&file);
-            Event::SnapshotDecoded(message, file, read.into())
+            if space.is_some_and(|space| space.check_snapshot(file.len()).is_err()) {
+                return Event::SnapshotTooLarge(message, file);
+            }
+            let read = has_memory.then(|| snapshot_file::read(&file).into());
+            Event::SnapshotDecoded(message, file, read)
         });
     }
 
