@@ -20,7 +20,7 @@ from tests.patience import readiness, wait_until_ready
 from tests.programs.admin_tool import back_up, give_lead
 from tests.programs.durable_servers import FILLER, answer, durable, outrun_the_trailing_log
 from tests.programs.flood import acquire, cancel, flooder, frame, long_keys
-from tests.programs.servers import ADMIN, Cluster, Server, gauge, state
+from tests.programs.servers import ADMIN, Cluster, Server, expect_equal_replicas, gauge
 from tools.testing.small_disks import MIB, small_disk
 
 pytestmark = pytest.mark.slow
@@ -105,7 +105,9 @@ def test_restarts_leave_the_space_that_ends_leases(program: list[str], tmp_path:
             server.kill()
             server.start()
             # A request that waits at the start must not slip through either.
-            assert answer(server, b"refused") == c.REPLY_ERROR
+            with flooder(server) as client:
+                ((op, body),) = client.ask([acquire(1, b"refused")])
+            assert (op, body[9:]) == (c.REPLY_ERROR, b"the disk is full; nothing was done")
             assert gauge(server, "held_keys") <= keys
         wait_for_leases(server)
         wait_until_ready(server)
@@ -142,7 +144,8 @@ def test_a_follower_catches_up_after_a_snapshot_that_did_not_fit(
             else:
                 client.execute(cancel(number, keys[0]) for number, keys in sets.items())
                 wait_until_ready(follower, wait_s=Timing().snapshot_retry_ns / 1e9 + WAIT_S)
-            eventually(lambda: state(follower) == state(leader), "it catches up")
+            assert follower.logs("snapshot_installed").count("\n") == 1
+            expect_equal_replicas(leader, follower)
 
 
 def test_no_node_is_ready_while_most_disks_are_full(program: list[str], tmp_path: Path) -> None:
