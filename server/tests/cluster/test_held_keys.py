@@ -92,7 +92,7 @@ def share(number: int, key: bytes) -> bytes:
 
 def too_heavy(node_kind: Program) -> tuple[Network, Host, Peered]:
     """Return a cluster whose client shares `a` and waits for `a` and `b`, which weighs too much."""
-    network = founded(node_kind, 3, Limits(weight=10))
+    network = founded(node_kind, 3, Limits(weight=3))
     host = network.leader()
     peered, _ = host.welcome(client=1, version=5)
     host.feed(peered, share(1, b"a") + wait_for(2, b"a", b"b"))

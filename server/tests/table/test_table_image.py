@@ -97,7 +97,7 @@ def test_all_limits_are_in_an_image() -> None:
     table = PythonTable(1)
     table.configure(limits, T0)
     # The table's state doesn't depend on these, and the stored format has no place for them.
-    names = ("handshakes", "slow_hold_ms", "long_held_keys")
+    names = ("handshakes", "slow_hold_ms", "long_held_keys", "weight")
     unstored = {name: getattr(Limits(), name) for name in names}
     assert PythonTable.load(dump(table))._limits == replace(limits, **unstored)
 

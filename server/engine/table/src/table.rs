@@ -121,6 +121,8 @@ pub struct Table {
     pub held_keys: usize,
     /// The number of waiters for more than one key.
     pub waiting_sets: usize,
+    /// The number of keys, summed over those waiters.
+    pub waiting_set_keys: usize,
     /// The number of waiters that have a timeout.
     pub timed_waiters: usize,
     /// The number of attached waiters. With `held_back` and `detached`, it adds up to
@@ -193,6 +195,7 @@ impl Table {
             next_join: 1,
             held_keys: 0,
             waiting_sets: 0,
+            waiting_set_keys: 0,
             timed_waiters: 0,
             attached: 0,
             held_back: 0,

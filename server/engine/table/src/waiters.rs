@@ -20,7 +20,10 @@ impl Table {
     #[inline(always)]
     pub fn enqueue(&mut self, waiter: Waiter) -> u32 {
         self.work += waiter.keys.cells().len();
-        self.waiting_sets += usize::from(waiter.is_for_set());
+        if waiter.is_for_set() {
+            self.waiting_sets += 1;
+            self.waiting_set_keys += waiter.keys.cells().len();
+        }
         self.detached += 1;
         for &cell in waiter.keys.cells() {
             if self.keys[cell].queue == NONE {
@@ -122,7 +125,10 @@ impl Table {
         let waiter = self.waiters.remove(number);
         self.work += waiter.keys.cells().len();
         self.detached -= 1;
-        self.waiting_sets -= usize::from(waiter.is_for_set());
+        if waiter.is_for_set() {
+            self.waiting_sets -= 1;
+            self.waiting_set_keys -= waiter.keys.cells().len();
+        }
         self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
         if self.scan_next == number {
             self.scan_next = waiter.after;

@@ -1,9 +1,10 @@
 //! What a server needs to know to keep a table within its memory. No rule of the table uses this.
 
+use crate::constants_gen::SET_KEYS_MAX;
 use crate::slab::NONE;
 use crate::table::Table;
 
-/// The weight of a waiter for several keys, which is that of the largest set.
+/// The weight of a waiter for the largest set. A smaller set weighs less in proportion.
 pub const WAITING_SET_WEIGHT: u64 = 20;
 /// The weight of a shared ticket, which may have a key of its own.
 pub const SHARED_TICKET_WEIGHT: u64 = 2;
@@ -14,7 +15,7 @@ impl Table {
     pub fn weight(&self) -> u64 {
         self.held_keys as u64
             + (SHARED_TICKET_WEIGHT - 1) * self.sharing.tickets as u64
-            + WAITING_SET_WEIGHT * self.waiting_sets as u64
+            + WAITING_SET_WEIGHT * self.waiting_set_keys as u64 / SET_KEYS_MAX as u64
     }
 
     /// Return whether this acquire request has a ticket or a waiter already.

@@ -81,8 +81,20 @@ def sets_of_held_keys(server: Server) -> None:
     send_until_refused(server, (acquire(next(REQUEST_IDS), *keys) for keys in cycle(sets)))
 
 
+def wait_for_pairs(server: Server) -> None:
+    """Wait for one held key and a new one, as transfers from a stuck account do."""
+    with flooder(server) as client:
+        client.execute([acquire(next(REQUEST_IDS), key(0))])
+    send_until_refused(server, (acquire(next(REQUEST_IDS), key(0), key(-n)) for n in count(1)))
+
+
+def pairs_and_keys(server: Server) -> None:
+    wait_for_pairs(server)
+    send_until_refused(server, (acquire(next(REQUEST_IDS), key(n)) for n in count(1)))
+
+
 EACH_LEAK = pytest.mark.parametrize(
-    "leak", [exclusive_keys, semaphores, sets_of_new_keys, sets_of_held_keys]
+    "leak", [exclusive_keys, semaphores, sets_of_new_keys, sets_of_held_keys, pairs_and_keys]
 )
 
 
@@ -110,6 +122,12 @@ def test_a_leak_is_refused_in_memory_mode(program: list[str], leak: Leak) -> Non
     with Server(capped(program, size_mib), data_dir="off", **KEEPS_WAITERS) as server:
         leak(server)
         assert answer(server, key(0)) == c.REPLY_TIMED_OUT
+
+
+def test_a_backlog_of_pairs_leaves_room_for_other_keys(program: list[str], tmp_path: Path) -> None:
+    with durable(with_admin_cap(program), tmp_path / "data", **ADMIN, **KEEPS_WAITERS) as server:
+        wait_for_pairs(server)
+        assert answer(server, b"free") == c.REPLY_GRANTED
 
 
 @EACH_LEAK

@@ -7,6 +7,7 @@ from itertools import chain, filterfalse, islice
 from struct import Struct
 from typing import ClassVar, Self
 
+from ticketing_server.protocol.constants_gen import SET_KEYS_MAX
 from ticketing_server.protocol.wire import split_uniform
 from ticketing_server.table import batches
 from ticketing_server.table.batches import FRAMES, TurnRun, new_run
@@ -26,7 +27,7 @@ from ticketing_server.table.python.inspecting import label_of
 from ticketing_server.table.python.queues import Waiter
 
 WAITING_SET_WEIGHT = 20
-"""The weight of a waiter for several keys, which is that of the largest set."""
+"""The weight of a waiter for the largest set. A smaller set weighs less in proportion."""
 SHARED_TICKET_WEIGHT = 3
 """The weight of a shared ticket, which may have a key of its own. The compiled table's is 2."""
 _REPLY_HEAD = Struct(">QI")
@@ -44,7 +45,7 @@ class PythonTable(FastTable):
         return (
             self.held_keys
             + (SHARED_TICKET_WEIGHT - 1) * self.shared_tickets
-            + WAITING_SET_WEIGHT * self.waiting_sets
+            + WAITING_SET_WEIGHT * self.waiting_set_keys // SET_KEYS_MAX
         )
 
     def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:

@@ -66,6 +66,7 @@ class QueueingTable(WatchingTable):
         self.detached += 1
         if count > 1:
             self.waiting_sets += 1
+            self.waiting_set_keys += count
         self.waiting.setdefault(waiter.owner, []).append(waiter)
         self.line.add(waiter)
 
@@ -180,6 +181,7 @@ class QueueingTable(WatchingTable):
         self.detached -= 1
         if count > 1:
             self.waiting_sets -= 1
+            self.waiting_set_keys -= count
         if waiter is self._scan_next:
             self._scan_next = waiter.after
         self.line.remove(waiter)
