@@ -82,7 +82,7 @@ class AddressNotes:
                 " names that data; to use it, set --data-dir. If no key is held, delete the notes,"
                 " or start with --restart-grace 0"
             )
-            fields = {"left_s": round(left_s, 3), "note": other.path}
+            fields: dict[str, float | str] = {"left_s": round(left_s, 3), "note": other.path}
             log.always("warning", "other_data", fields, text=text)
         while (other := self._other) and time.monotonic() < other.ends_s:
             if stop_asked.is_set():

@@ -17,7 +17,6 @@ use super::response::Response;
 use super::walk::{scan, Walk};
 use super::{answers, Code, Refusal};
 use crate::backend::{Backend, SnapshotWaiter};
-use crate::driver::os::system::random;
 use crate::settings::as_written::for_shell;
 
 pub const REASON_CHARS_MAX: usize = 200;
@@ -32,7 +31,10 @@ const LOG_NOT_APPLIED: &str =
      try again, or see the server's log";
 
 /// Tells this process from the one before a restart.
-static RUN_ID: LazyLock<u64> = LazyLock::new(|| u64::from_ne_bytes(random()));
+static RUN_ID: LazyLock<u64> = LazyLock::new(|| {
+    let random = ring::rand::generate(&ring::rand::SystemRandom::new());
+    u64::from_ne_bytes(random.expect("the system has no random numbers").expose())
+});
 
 /// The server that a call acts on, just after its core has ended a turn.
 pub struct Host<'a, C> {

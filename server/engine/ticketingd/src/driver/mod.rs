@@ -38,13 +38,16 @@ use self::http::web::Web;
 use self::node::node_driver::NodeDriver;
 use self::os::listener::Listener;
 use self::os::memory;
+use self::os::signals::Signals;
 use self::os::socket::Socket;
 use self::os::source::Source;
 use self::os::system::{self, clock_ns};
 use self::reloading::files::{self, Update, Watcher};
 use self::reloading::reloader::Reloader;
+use self::take_over::{Wait, WHY_WAITING};
 use crate::backend::Backend;
 use crate::failure::Failure;
+use crate::settings::restarts::is_lasting;
 use crate::settings::tls::{Tls, TlsFiles};
 use crate::settings::values::Address;
 use crate::settings::Settings;
@@ -275,6 +278,56 @@ impl EventLoop for Server<NodeDriver> {
     fn close(&mut self) {
         self.close_clients();
         self.core.close();
+    }
+}
+
+impl<C: Core> Server<C>
+where
+    Server<C>: EventLoop,
+{
+    /// Wait for the notes of other data, and start keeping this server's own. Call it before the
+    /// first turn. Return false if the server was told to stop during the wait.
+    pub fn take_over(&mut self, settings: &Settings, signals: &Signals) -> Result<bool, Failure> {
+        if settings.cluster.is_some() || !settings.listen.iter().any(is_lasting) || cfg!(not(unix))
+        {
+            return Ok(true);
+        }
+        let identity = match self.core.node() {
+            Some(driver) => driver.node.settings.node_id,
+            None => u64::from_be_bytes(system::random()),
+        };
+        let [bound, ..] = self.addresses();
+        let notes = match AddressNotes::start(settings, &bound, identity) {
+            Err(_) if !settings.waits_for_notes => return Ok(true),
+            started => started?,
+        };
+        let wait = settings
+            .waits_for_notes
+            .then(|| Wait::begin(&notes, &mut self.log));
+        if let Some(mut wait) = wait.flatten() {
+            // Only the HTTP and admin ports are served meanwhile. Clients queue in the kernel.
+            let listeners = std::mem::take(&mut self.clients.listeners);
+            self.set_waiting(Some(WHY_WAITING));
+            while !wait.is_over(&notes) {
+                if signals.is_stop_asked() || self.is_stop_asked() {
+                    return Ok(false);
+                }
+                self.turn()?;
+            }
+            self.set_waiting(None);
+            self.clients.listeners = listeners;
+            self.clients.listeners.iter_mut().for_each(Listener::retry);
+            self.due_ns = 0;
+        }
+        self.notes = Some(notes);
+        self.update_notes();
+        Ok(true)
+    }
+
+    fn set_waiting(&mut self, reason: Option<&'static str>) {
+        if let Some(driver) = self.core.node() {
+            driver.why_waiting = reason;
+        }
     }
 }
 
@@ -587,5 +640,25 @@ impl<C: Core> Server<C> {
         // A listener that ran out of descriptors gets no new event for the connections that wait.
         all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin)
             .for_each(Listener::retry);
+    }
+
+    /// A client counts like a ticket, so the note precedes a grant and outlasts a release.
+    fn update_notes(&mut self) {
+        let Some(notes) = &mut self.notes else {
+            return;
+        };
+        if self.core.view().connections.len() > 0 {
+            notes.set_in_use(true);
+        } else if (self.core.node()).is_none_or(|node| node.is_new || !node.is_replaying()) {
+            notes.set_in_use(self.core.view().table().tickets.len() > 0);
+        }
+    }
+
+    /// Leave the notes only if keys may be held. Call it after the connections are closed.
+    fn close_notes(&mut self) {
+        self.update_notes();
+        if let Some(notes) = self.notes.take() {
+            notes.close();
+        }
     }
 }

@@ -62,6 +62,7 @@ class SocketOwner(Protocol):
     turn_ns: int
     reads: int
     feeds_until: int
+    on_change: Callable[[], None] | None
 
     def begin_turn(self) -> int: ...
     def buffered(self, size: int) -> None: ...
