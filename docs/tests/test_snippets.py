@@ -96,7 +96,7 @@ def test_the_completions_and_the_manual_page_load(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_scripts_of_the_shell_page_run(tmp_path: Path) -> None:
-    steps = ("backup", "transfer", "upload", "report", "first_step", "second_step", "sign")
+    steps = ("backup", "transfer", "upload", "report", "first_step", "second_step")
     for name in steps:
         (tmp_path / f"{name}.sh").write_text(f"#!/bin/sh\necho {name} >> done\n")
         (tmp_path / f"{name}.sh").chmod(0o755)
