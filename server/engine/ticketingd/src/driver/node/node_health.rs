@@ -61,6 +61,8 @@ pub struct NodeHealth {
     short_until_ns: u64,
     /// Whether the log got space while the node still refused all requests.
     is_recovery_unlogged: bool,
+    /// Whether the latest shortage was of something other than disk space.
+    had_other_shortage: bool,
     gone: Option<Gone>,
     log: Logger,
     network: NetworkHealth,
@@ -298,6 +300,9 @@ impl NodeHealth {
     /// Log that the log can't grow because of an error, or that it can. Return the cause.
     pub fn full(&mut self, node: &Node, shortage: Option<&io::Error>, now: u64) -> String {
         self.short_until_ns = shortage.map_or(now, |_| u64::MAX);
+        if let Some(error) = shortage {
+            self.had_other_shortage = !is_full(error);
+        }
         let mut cause = DISK_FULL.to_owned();
         let mut level = Level::Error;
         let text = match shortage {
@@ -316,11 +321,10 @@ impl NodeHealth {
             }
             None => {
                 level = Level::Info;
-                let was_full = node.serving.mode.full_cause.starts_with(DISK_FULL);
-                if was_full {
-                    "there is disk space for the log again"
-                } else {
+                if self.had_other_shortage {
                     "the log can grow again"
+                } else {
+                    "there is disk space for the log again"
                 }
                 .into()
             }
