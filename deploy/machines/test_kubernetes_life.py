@@ -13,7 +13,7 @@ import pytest
 from chart import KUBECTL, SLOTS, Release, lock_user, steps, with_values
 from manual import choose_grace_and_token, steps_in
 
-from tools.builds.released import V1_0_0
+from tools.builds.released import LAST, V1_0_0
 from tools.machines.control_plane import control_plane, volume_of
 from tools.machines.images import released_image, ticketingd_image
 from tools.machines.kubelets import with_kubelet
@@ -23,9 +23,17 @@ from tools.release.version import current
 
 
 @pytest.fixture
-def release(client_host: ClientHost, request: pytest.FixtureRequest) -> Iterator[Release]:
+def old_images() -> Sequence[str]:
+    """The releases whose images the machines have beside today's."""
+    return []
+
+
+@pytest.fixture
+def release(
+    client_host: ClientHost, old_images: Sequence[str], request: pytest.FixtureRequest
+) -> Iterator[Release]:
     """The parameter says for how many seconds DNS keeps an address. kubeadm's default is 30."""
-    archives = [ticketingd_image(), released_image(V1_0_0)]
+    archives = [ticketingd_image(), *map(released_image, old_images)]
     states = {name: with_kubelet(client_host, name) for name in ADDRESSES}
     with ExitStack() as stack:
         plane = stack.enter_context(control_plane(client_host))
@@ -35,7 +43,7 @@ def release(client_host: ClientHost, request: pytest.FixtureRequest) -> Iterator
         made.show()
 
 
-def upgrade(release: Release, tag: str) -> None:
+def upgrade(release: Release, tag: str, unready_s: int = 40) -> None:
     command = steps("upgrades")[0]
     release.plane.run(
         with_values(command, f"image.tag={tag}", "secrets.existing=ticketing-secrets")
@@ -44,7 +52,9 @@ def upgrade(release: Release, tag: str) -> None:
     for pod in release.pods():
         (container,) = pod["spec"]["containers"]
         assert container["image"] == f"ticketingd:{tag}"
-        assert container["readinessProbe"]["httpGet"]["path"].endswith("wait_for_peers_s=40")
+        probe = container["readinessProbe"]
+        assert probe["httpGet"]["path"].endswith(f"wait_for_peers_s={unready_s}")
+        assert probe["initialDelaySeconds"] == unready_s
 
 
 def change_secrets(release: Release) -> None:
@@ -95,8 +105,19 @@ def lose_volume(release: Release) -> None:
     assert "new_data_dir" in plane.run(f"{KUBECTL} logs ticketing-1")
 
 
-def test_the_last_release_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
-    release.install_1_0_0()
+# An emulated pod starts so slowly that DNS would forget its old address before the next restart.
+@pytest.mark.parametrize("release", [90], indirect=True)
+@pytest.mark.parametrize("old_images", [[LAST]])
+def test_an_upgrade_from_the_last_release_waits_for_dns(release: Release) -> None:
+    release.install_released(LAST, "minReadySeconds=100")
+    with lock_user(release, "held") as user:
+        upgrade(release, current(), unready_s=100)
+        user.expect_no_loss("the new chart and image")
+
+
+@pytest.mark.parametrize("old_images", [[V1_0_0]])
+def test_1_0_0_keeps_its_locks_through_upgrades_and_repairs(release: Release) -> None:
+    release.install_released(V1_0_0)
     with lock_user(release, "held") as user:
         upgrade(release, V1_0_0)
         user.expect_no_loss("the new chart with the old image")
