@@ -18,7 +18,7 @@ enum { HANDSHAKE_TIMEOUT_S = 5, LEADER_TIMEOUT_S = 20, RETRY_US = 50000, IN_BYTE
 static void *allocate(size_t count, size_t bytes)
 {
     void *memory = calloc(count, bytes);
-    if (memory == NULL)
+    if (memory == nullptr)
         fail_connection("no memory for %zu x %zu bytes", count, bytes);
     return memory;
 }
@@ -43,7 +43,7 @@ static int try_tcp(const char *host, const char *port)
     int one = 1, fd = -1, failed = getaddrinfo(host, port, &hints, &found);
     if (failed)
         fail_connection("can't resolve %s: %s", host, gai_strerror(failed));
-    for (each = found; each != NULL; each = each->ai_next) {
+    for (each = found; each != nullptr; each = each->ai_next) {
         fd = socket(each->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (fd >= 0 && connect(fd, each->ai_addr, each->ai_addrlen) == 0)
             break;

@@ -103,9 +103,9 @@ static bool serve(struct client *client)
 
 static void take_client(int epoll, int listener)
 {
-    int one = 1, fd = accept(listener, NULL, NULL);
+    int one = 1, fd = accept(listener, nullptr, nullptr);
     struct client *client = calloc(1, sizeof *client);
-    if (fd < 0 || client == NULL)
+    if (fd < 0 || client == nullptr)
         fail_connection("out of descriptors or memory for another client");
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
     client->fd = fd;
@@ -136,7 +136,7 @@ int main(void)
         int count = epoll_wait(epoll, events, EVENTS_PER_TURN, -1);
         for (int i = 0; i < count; i++) {
             struct client *client = events[i].data.ptr;
-            if (client == NULL) {
+            if (client == nullptr) {
                 take_client(epoll, listener);
             } else if (!serve(client)) {
                 close(client->fd);

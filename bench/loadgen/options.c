@@ -70,7 +70,7 @@ static void server_pids(struct options *options, const char *text)
         fail_usage("--server-pid is '%s'; the limit is %d processes", text, SERVERS_MAX);
     memcpy(copy, text, strlen(text) + 1);
     options->servers = 0;
-    while ((word = strsep(&rest, ",")) != NULL) {
+    while ((word = strsep(&rest, ",")) != nullptr) {
         if (options->servers == SERVERS_MAX)
             fail_usage("--server-pid is '%s'; the limit is %d processes", text, SERVERS_MAX);
         options->server_pids[options->servers++] = (long)whole("server-pid", word, 1, 1u << 30);
@@ -109,29 +109,29 @@ enum flag {
 };
 
 static const struct option long_options[] = {
-    {"help", no_argument, NULL, HELP},
-    {"protocol", required_argument, NULL, PROTOCOL},
-    {"job", required_argument, NULL, JOB},
-    {"host", required_argument, NULL, HOST},
-    {"port", required_argument, NULL, PORT},
-    {"unix", required_argument, NULL, UNIX},
-    {"cluster", required_argument, NULL, CLUSTER},
-    {"secret", required_argument, NULL, SECRET},
-    {"connections", required_argument, NULL, CONNECTIONS},
-    {"in-flight", required_argument, NULL, IN_FLIGHT},
-    {"key-bytes", required_argument, NULL, KEY_BYTES},
-    {"keys", required_argument, NULL, KEYS},
-    {"distinct-keys", no_argument, NULL, DISTINCT_KEYS},
-    {"hold", required_argument, NULL, HOLD},
-    {"seconds", required_argument, NULL, SECONDS},
-    {"warmup", required_argument, NULL, WARMUP},
-    {"requests", required_argument, NULL, REQUESTS},
-    {"lease-ms", required_argument, NULL, LEASE_MS},
-    {"cpu", required_argument, NULL, CPU},
-    {"server-pid", required_argument, NULL, SERVER_PID},
-    {"unlock", required_argument, NULL, UNLOCK},
-    {"json", no_argument, NULL, JSON},
-    {NULL, 0, NULL, 0},
+    {"help", no_argument, nullptr, HELP},
+    {"protocol", required_argument, nullptr, PROTOCOL},
+    {"job", required_argument, nullptr, JOB},
+    {"host", required_argument, nullptr, HOST},
+    {"port", required_argument, nullptr, PORT},
+    {"unix", required_argument, nullptr, UNIX},
+    {"cluster", required_argument, nullptr, CLUSTER},
+    {"secret", required_argument, nullptr, SECRET},
+    {"connections", required_argument, nullptr, CONNECTIONS},
+    {"in-flight", required_argument, nullptr, IN_FLIGHT},
+    {"key-bytes", required_argument, nullptr, KEY_BYTES},
+    {"keys", required_argument, nullptr, KEYS},
+    {"distinct-keys", no_argument, nullptr, DISTINCT_KEYS},
+    {"hold", required_argument, nullptr, HOLD},
+    {"seconds", required_argument, nullptr, SECONDS},
+    {"warmup", required_argument, nullptr, WARMUP},
+    {"requests", required_argument, nullptr, REQUESTS},
+    {"lease-ms", required_argument, nullptr, LEASE_MS},
+    {"cpu", required_argument, nullptr, CPU},
+    {"server-pid", required_argument, nullptr, SERVER_PID},
+    {"unlock", required_argument, nullptr, UNLOCK},
+    {"json", no_argument, nullptr, JSON},
+    {nullptr, 0, nullptr, 0},
 };
 
 static void take(struct options *options, int option, const char *text)
@@ -189,7 +189,7 @@ void options_read(struct options *options, int argc, char **argv)
         .cpu = -1,
     };
     int option;
-    while ((option = getopt_long(argc, argv, "", long_options, NULL)) != -1)
+    while ((option = getopt_long(argc, argv, "", long_options, nullptr)) != -1)
         take(options, option, optarg);
     if (optind < argc)
         fail_usage("'%s' is not an option; see loadgen --help", argv[optind]);

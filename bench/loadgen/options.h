@@ -16,7 +16,7 @@ struct options {
     const char *unlock;     /* redis: "DELEX" or "DELIFEQ" */
     const char *host;
     const char *port;
-    const char *unix_path;  /* NULL: TCP */
+    const char *unix_path;  /* nullptr: TCP */
     struct endpoints cluster; /* if empty, use the single server at host and port */
     const char *secret;
     enum job job;

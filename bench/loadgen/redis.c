@@ -92,7 +92,7 @@ __attribute__((cold)) static size_t refuse(const struct connection *connection,
                                            const uint8_t *data, size_t bytes)
 {
     const uint8_t *end = memchr(data, '\n', bytes);
-    if (end == NULL && bytes < ERROR_BYTES_MAX)
+    if (end == nullptr && bytes < ERROR_BYTES_MAX)
         return 0;
     int shown = (int)(end ? (size_t)(end - data) : bytes);
     fail_reply("request %llu of connection %u got '%.*s'",

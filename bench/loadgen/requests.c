@@ -115,7 +115,7 @@ static void check_token(struct run *run, struct connection *connection, const st
                    (llu)slot->request_id, connection->number, (llu)token,
                    (llu)connection->last_token);
     connection->last_token = token;
-    if (run->stage != STAGE_PAIRS || run->shared_keys == NULL)
+    if (run->stage != STAGE_PAIRS || run->shared_keys == nullptr)
         return;
     const struct shared_key *shared = &run->shared_keys[slot->key_number];
     if (shared->release_batch == run->batch)
@@ -143,7 +143,7 @@ static void take_granted(struct run *run, struct connection *connection, struct 
         next_held(run, connection, slot, now_ns);
         return;
     }
-    if (run->shared_keys != NULL) {
+    if (run->shared_keys != nullptr) {
         struct shared_key *shared = &run->shared_keys[slot->key_number];
         shared->last_token = token;
         shared->release_batch = run->batch;

@@ -208,8 +208,8 @@ void run_start(struct run *run, const struct options *options, const struct prot
     if (options->job == JOB_CONTENDED)
         run->shared_keys = calloc(options->keys, sizeof *run->shared_keys);
     run->epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (run->connections == NULL || run->held_tokens == NULL || run->epoll < 0 ||
-        (options->job == JOB_CONTENDED && run->shared_keys == NULL))
+    if (run->connections == nullptr || run->held_tokens == nullptr || run->epoll < 0 ||
+        (options->job == JOB_CONTENDED && run->shared_keys == nullptr))
         fail_connection("out of memory or descriptors for %u connections", options->connections);
     for (unsigned i = 0; i < options->connections; i++) {
         connection_open(&run->connections[i], i + 1, options, &run->endpoints, protocol);

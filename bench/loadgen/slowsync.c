@@ -69,7 +69,7 @@ static _Noreturn void delay_syncs(int listener, int64_t delay_ns)
         struct timespec left = {left_ns / SECOND_NS, left_ns % SECOND_NS};
         struct pollfd ready = {listener, end - first < CALLS_MAX ? POLLIN : 0, 0};
         struct seccomp_notif call = {0};
-        if (ppoll(&ready, 1, &left, NULL) > 0 &&
+        if (ppoll(&ready, 1, &left, nullptr) > 0 &&
             ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) == 0) {
             calls[end % CALLS_MAX].id = call.id;
             calls[end++ % CALLS_MAX].due_ns = now_ns() + delay_ns;
@@ -79,7 +79,7 @@ static _Noreturn void delay_syncs(int listener, int64_t delay_ns)
 
 int main(int argc, char **argv)
 {
-    char *rest = NULL;
+    char *rest = nullptr;
     int64_t delay_us = argc > 2 ? strtol(argv[1], &rest, 10) : 0;
     if (delay_us <= 0 || delay_us > SECOND_NS || *rest != '\0') {
         fputs("usage: slowsync MICROSECONDS PROGRAM [ARGUMENT...]\n", stderr);

@@ -191,7 +191,7 @@ __attribute__((cold)) static size_t refuse(const uint8_t *data, size_t bytes)
     size_t body_bytes = get_u16(data + 1);
     const uint8_t *body = data + HEADER_BYTES;
     bool whole = bytes >= HEADER_BYTES + body_bytes;
-    if (strchr("ETBNDL", data[0]) == NULL || data[0] == '\0' || body_bytes > LEADER_BYTES_MAX)
+    if (strchr("ETBNDL", data[0]) == nullptr || data[0] == '\0' || body_bytes > LEADER_BYTES_MAX)
         fail_reply("op 0x%02x with %zu bytes of body", data[0], body_bytes);
     if (!whole)
         return 0;
@@ -204,7 +204,7 @@ __attribute__((cold)) static size_t refuse(const uint8_t *data, size_t bytes)
     if (data[0] == 'L')
         fail_connection("the server stepped down; it reports '%s' as leader",
                         printable(body, body_bytes));
-    if (strchr("TBN", data[0]) != NULL && body_bytes == 8)
+    if (strchr("TBN", data[0]) != nullptr && body_bytes == 8)
         fail_reply("request %llu got '%c'; this job allows only granted and released",
                    (unsigned long long)get_u64(body), data[0]);
     fail_reply("op '%c' with %zu bytes of body", data[0], body_bytes);

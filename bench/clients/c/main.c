@@ -81,7 +81,7 @@ static void acquire(ticketing_client *client, struct run *run, struct caller *ca
 static void answered(ticketing_client *client, struct run *run, ticketing_call *call)
 {
     struct caller *caller = ticketing_call_data(call);
-    ticketing_ticket *ticket = NULL;
+    ticketing_ticket *ticket = nullptr;
     ticketing_error error;
     if (ticketing_call_wait(call, 0, &ticket, &error) != TICKETING_OK)
         check(0, error.text);
@@ -130,7 +130,7 @@ static void theirs(void *redis, struct run *run)
     for (int next = 0; run->active > 0; next = (next + 1) % run->count) {
         struct caller *caller = line[next];
         redisReply *reply;
-        if (caller == NULL)
+        if (caller == nullptr)
             continue;
         check(redisGetReply(redis, (void **)&reply) == REDIS_OK, "no reply from Redis");
         if (caller->is_unlocking) {
@@ -138,7 +138,7 @@ static void theirs(void *redis, struct run *run)
             if (count_pair(run, caller)) {
                 lock(redis, run, caller);
             } else {
-                line[next] = NULL;
+                line[next] = nullptr;
                 run->active--;
             }
         } else {
@@ -181,13 +181,13 @@ int main(int count, char **arguments)
     ticketing_client *client;
     ticketing_error error;
     check(count == 8, "arguments: URL REDIS_PORT ROUNDS SECONDS CALLERS UNLOCK WORK");
-    if (ticketing_connect(arguments[1], NULL, &client, &error) != TICKETING_OK)
+    if (ticketing_connect(arguments[1], nullptr, &client, &error) != TICKETING_OK)
         check(0, error.text);
     redisContext *redis = redisConnect("127.0.0.1", atoi(arguments[2]));
     check(redis && !redis->err, "Redis can't be reached");
     struct run run = {.count = atoi(arguments[5]), .times_us = calloc(PAIRS_MAX, sizeof(float))};
     check(run.count > 0 && run.count <= CALLERS_MAX, "CALLERS must be 1 to 64");
-    check(run.times_us != NULL, "out of memory");
+    check(run.times_us != nullptr, "out of memory");
     run.work_s = atof(arguments[7]);
     run.unlock = strcmp(arguments[6], "DELEX") == 0 ? "DELEX %s IFEQ %s" : "DELIFEQ %s %s";
     for (int round = 0; round <= atoi(arguments[3]); round++) { /* Round 0 is a warm-up. */

@@ -20,7 +20,7 @@ void tk_mark_ended_by_server(ticketing_error *error)
 
 bool ticketing_error_ended_by_server(const ticketing_error *error)
 {
-    if (error == NULL)
+    if (error == nullptr)
         return false;
     return error->status == TICKETING_HELD ||
            (error->status == TICKETING_TIMEOUT && error->text[sizeof error->text - 1] == 1);

@@ -14,7 +14,7 @@
 static char *absolute(const char *path)
 {
     char folder[PATH_MAX];
-    if (path == NULL || *path == '/' || *path == '\0' || getcwd(folder, sizeof folder) == NULL)
+    if (path == nullptr || *path == '/' || *path == '\0' || getcwd(folder, sizeof folder) == nullptr)
         return tk_copy_text(path);
     size_t size = strlen(folder) + strlen(path) + 2;
     char *joined = tk_allocate(size);

@@ -13,14 +13,14 @@ bool tk_may_openssl_shut_down(void) { return atomic_load(&may_shut_down); }
 #include <openssl/crypto.h>
 
 /*
- * OpenSSL has no query for this, but it refuses a new allocator once its own has been used, and NULL
+ * OpenSSL has no query for this, but it refuses a new allocator once its own has been used, and nullptr
  * changes nothing. It doesn't record the use of a program's allocator.
  */
 static bool is_untouched(void)
 {
     void *(*allocate)(size_t, const char *, int);
-    CRYPTO_get_mem_functions(&allocate, NULL, NULL);
-    return allocate == CRYPTO_malloc && CRYPTO_set_mem_functions(NULL, NULL, NULL) == 1;
+    CRYPTO_get_mem_functions(&allocate, nullptr, nullptr);
+    return allocate == CRYPTO_malloc && CRYPTO_set_mem_functions(nullptr, nullptr, nullptr) == 1;
 }
 
 /* The program's older exit handlers and static destructors would run after OpenSSL's, and may need TLS. */
@@ -28,12 +28,12 @@ bool tk_start_openssl(void)
 {
     bool is_first = is_untouched();
 #ifdef OPENSSL_INIT_NO_ATEXIT
-    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
 #endif
     return is_first;
 }
 
-bool tk_has_openssl_shut_down(void) { return OPENSSL_init_crypto(0, NULL) == 0; }
+bool tk_has_openssl_shut_down(void) { return OPENSSL_init_crypto(0, nullptr) == 0; }
 
 void tk_free_openssl_thread_state(void) { OPENSSL_thread_stop(); }
 

@@ -29,13 +29,13 @@ void tk_name_by_process(struct tk_settings *settings)
     tk_make_label(name, settings->label);
 }
 
-/* Returns a copy of a variable without the white space around it, or NULL if nothing is left. */
+/* Returns a copy of a variable without the white space around it, or nullptr if nothing is left. */
 static char *variable(const char *name)
 {
     const char *value = getenv(name);
     size_t size = value ? strlen(value) : 0;
     tk_trim(&value, &size);
-    return size ? memcpy(tk_allocate(size + 1), value, size) : NULL;
+    return size ? memcpy(tk_allocate(size + 1), value, size) : nullptr;
 }
 
 static char *given_or_variable(const char *given, const char *name)
@@ -48,7 +48,7 @@ static ticketing_status set_secret(ticketing_client *client, const char *given, 
     struct tk_settings *settings = &client->settings;
     const char *secret = given ? given : getenv("TICKETING_SECRET");
     char *named = variable("TICKETING_SECRET_FILE");
-    const char *path = given || (secret && *secret) ? NULL : named;
+    const char *path = given || (secret && *secret) ? nullptr : named;
     const char *source = given   ? "the option secret, not from TICKETING_SECRET or a file"
                          : path  ? "TICKETING_SECRET_FILE "
                          : named ? "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE"
@@ -137,7 +137,7 @@ static ticketing_status set_tls(ticketing_client *client, const ticketing_option
 static ticketing_status set_target(struct tk_settings *settings, const char *given, ticketing_error *error)
 {
     char *url = given_or_variable(given, "TICKETING_URL");
-    settings->uses_default_url = url == NULL;
+    settings->uses_default_url = url == nullptr;
     ticketing_status status = tk_parse_url(url ? url : "ticketing://127.0.0.1", &settings->target, error);
     free(url);
     return status;
@@ -176,8 +176,8 @@ ticketing_status tk_apply_options(ticketing_client *client, const char *url, con
         return error->status;
     }
     settings->release_on_close = options->release_on_close;
-    settings->observed = (client->on_event = options->on_event) != NULL;
-    settings->logged = (client->on_log = options->on_log) != NULL;
+    settings->observed = (client->on_event = options->on_event) != nullptr;
+    settings->logged = (client->on_log = options->on_log) != nullptr;
     client->hook_data = options->data;
     if (set_target(settings, url, error) != TICKETING_OK || set_identity(client, options, error) != TICKETING_OK ||
         set_times(settings, options, error) != TICKETING_OK)
@@ -194,7 +194,7 @@ static struct tk_quoted quote(const char *text)
 void tk_warn_of_prefix_variable(ticketing_client *client)
 {
     const char *wanted = getenv("TICKETING_KEY_PREFIX"), *prefix = client->settings.key_prefix;
-    if (wanted == NULL || *wanted == '\0' || strcmp(wanted, prefix) == 0)
+    if (wanted == nullptr || *wanted == '\0' || strcmp(wanted, prefix) == 0)
         return;
     char text[1000];
     snprintf(text, sizeof text,
@@ -215,7 +215,7 @@ static bool reload_secret(ticketing_client *client, ticketing_error *error)
         return false;
     }
     char *secret = tk_read_secret_file(path, error), *old = client->settings.secret;
-    if (secret == NULL)
+    if (secret == nullptr)
         return false;
     client->settings.secret = secret;
     free(old);

@@ -29,7 +29,7 @@ static int read_start(const char *path, BIO *text)
 {
     char chunk[CHUNK_BYTES];
     FILE *file = fopen(path, "rbe");
-    if (file == NULL)
+    if (file == nullptr)
         return errno;
     int number = 0;
     while (number == 0 && !feof(file) && BIO_ctrl_pending(text) <= TICKETING_TLS_FILE_BYTES_MAX) {
@@ -107,13 +107,13 @@ static void close_text(struct pem *pem)
 static bool add_authorities(X509_STORE *trusted, BIO *text)
 {
     char no_password[] = "";
-    STACK_OF(X509_INFO) *found = PEM_X509_INFO_read_bio(text, NULL, NULL, no_password);
+    STACK_OF(X509_INFO) *found = PEM_X509_INFO_read_bio(text, nullptr, nullptr, no_password);
     int added = 0;
     bool is_whole = true;
     for (int i = 0; is_whole && i < sk_X509_INFO_num(found); i++) {
         const X509_INFO *one = sk_X509_INFO_value(found, i);
-        is_whole = (one->x509 == NULL || X509_STORE_add_cert(trusted, one->x509) == 1) &&
-                   (one->crl == NULL || X509_STORE_add_crl(trusted, one->crl) == 1);
+        is_whole = (one->x509 == nullptr || X509_STORE_add_cert(trusted, one->x509) == 1) &&
+                   (one->crl == nullptr || X509_STORE_add_crl(trusted, one->crl) == 1);
         added += one->x509 || one->crl;
     }
     sk_X509_INFO_pop_free(found, X509_INFO_free);
@@ -123,10 +123,10 @@ static bool add_authorities(X509_STORE *trusted, BIO *text)
 static bool use_chain(SSL_CTX *context, BIO *text)
 {
     char no_password[] = "";
-    X509 *next = PEM_read_bio_X509_AUX(text, NULL, NULL, no_password);
+    X509 *next = PEM_read_bio_X509_AUX(text, nullptr, nullptr, no_password);
     bool is_used = next && SSL_CTX_use_certificate(context, next) == 1;
     X509_free(next);
-    while (is_used && (next = PEM_read_bio_X509(text, NULL, NULL, no_password))) {
+    while (is_used && (next = PEM_read_bio_X509(text, nullptr, nullptr, no_password))) {
         is_used = SSL_CTX_add1_chain_cert(context, next) == 1;
         X509_free(next);
     }
@@ -160,11 +160,11 @@ bool tk_load_chain(SSL_CTX *context, const struct tk_file *file, ticketing_error
 bool tk_load_key(SSL_CTX *context, const struct tk_file *file, EVP_PKEY *known, ticketing_error *error)
 {
     struct pem pem = {.what = "client key", .file = file};
-    EVP_PKEY *parsed = NULL;
+    EVP_PKEY *parsed = nullptr;
     ERR_clear_error();
     bool is_read = known || read_text(&pem, error);
-    if (is_read && known == NULL)
-        parsed = PEM_read_bio_PrivateKey(pem.text, NULL, SSL_CTX_get_default_passwd_cb(context),
+    if (is_read && known == nullptr)
+        parsed = PEM_read_bio_PrivateKey(pem.text, nullptr, SSL_CTX_get_default_passwd_cb(context),
                                          SSL_CTX_get_default_passwd_cb_userdata(context));
     bool is_loaded = is_read && (use_key(context, known ? known : parsed) || cannot_use(&pem, error));
     EVP_PKEY_free(parsed);

@@ -64,7 +64,7 @@ static bool is_quoted(const char *text)
     return size >= 2 && strchr("\"'`", *text) && text[size - 1] == *text;
 }
 
-/* Returns why an entry could mean two secrets, or NULL. */
+/* Returns why an entry could mean two secrets, or nullptr. */
 static const char *ambiguity(const char *text, const char *space, bool is_alone)
 {
     const char *secret = space ? space + 1 : text;
@@ -87,10 +87,10 @@ static const char *ambiguity(const char *text, const char *space, bool is_alone)
     uint32_t first = tk_next_character(&at, SIZE_MAX);
     if (is_quoted(text) || is_quoted(secret) || (first >= 0x2018 && first <= 0x201F))
         return "quotes: the secret is in quotes; remove them" EXACT_HINT;
-    return NULL;
+    return nullptr;
 }
 
-/* Splits an entry into its name and secret. Returns why it is refused, or NULL. */
+/* Splits an entry into its name and secret. Returns why it is refused, or nullptr. */
 static const char *parse_entry(struct entry *entry, bool is_alone)
 {
     static const char exact[] = ":exact";
@@ -98,7 +98,7 @@ static const char *parse_entry(struct entry *entry, bool is_alone)
     char *text = entry->text, *space = strchr(text, ' ');
     size_t word = strcspn(text, " ");
     bool is_exact = word >= strlen(exact) && starts_with(text + word - strlen(exact), exact);
-    const char *cause = is_exact ? NULL : ambiguity(text, space, is_alone);
+    const char *cause = is_exact ? nullptr : ambiguity(text, space, is_alone);
     if (cause)
         return cause;
     entry->name = space || is_exact ? text : "default";
@@ -111,7 +111,7 @@ static const char *parse_entry(struct entry *entry, bool is_alone)
         return "length: a secret must have 1 to 1024 bytes";
     if (!is_exact && name_size >= LONG_BYTES && (size < LONG_BYTES || strchr(entry->secret, ' ')))
         return "order: the first word could be a name or the secret; write `name secret`, without a note" EXACT_HINT;
-    return NULL;
+    return nullptr;
 }
 
 // NOLINTBEGIN(clang-analyzer-security.ArrayBound): the analyser doesn't know that strspn() and strcspn() stop at NUL.
@@ -168,9 +168,9 @@ static int repeating_line(struct entry *entries, size_t count)
 /* There must be at least one entry. */
 static char *first_secret(struct entry *entries, size_t count, struct tk_refusal *refusal)
 {
-    const char *cause = NULL;
+    const char *cause = nullptr;
     size_t valid = 0;
-    while (valid < count && (cause = parse_entry(&entries[valid], count == 1)) == NULL)
+    while (valid < count && (cause = parse_entry(&entries[valid], count == 1)) == nullptr)
         valid++;
     const char *secret = entries[0].secret;
     int line = repeating_line(entries, valid);
@@ -179,18 +179,18 @@ static char *first_secret(struct entry *entries, size_t count, struct tk_refusal
             line, "twice: an earlier line has the same name (a secret without one is called `default`)"};
     else if (cause)
         *refusal = (struct tk_refusal){entries[valid].line, cause};
-    return line || cause ? NULL : tk_copy_text(secret);
+    return line || cause ? nullptr : tk_copy_text(secret);
 }
 
 char *tk_parse_secret_file(const uint8_t *data, size_t size, struct tk_refusal *refusal)
 {
-    char *text = memcpy(tk_allocate(size + 1), data, size), *secret = NULL;
-    struct entry *entries = NULL;
+    char *text = memcpy(tk_allocate(size + 1), data, size), *secret = nullptr;
+    struct entry *entries = nullptr;
     *refusal = (struct tk_refusal){0, "utf-8: it is not valid UTF-8; save the file as UTF-8"};
     if (is_utf8(text, text + size)) {
         size_t mark = starts_with(text, "\xEF\xBB\xBF") ? 3 : 0;
         size_t count = find_entries(text + mark, text + size, &entries, refusal);
-        secret = count ? first_secret(entries, count, refusal) : NULL;
+        secret = count ? first_secret(entries, count, refusal) : nullptr;
     }
     free(entries);
     free(text);
@@ -201,7 +201,7 @@ char *tk_read_secret_file(const char *path, ticketing_error *error)
 {
     struct tk_refusal refusal = {0, "size: it is larger than 1 MiB"};
     uint8_t *data = tk_allocate(FILE_BYTES_MAX + 1);
-    char *secret = NULL, line[32] = "";
+    char *secret = nullptr, line[32] = "";
     FILE *file = fopen(path, "rbe");
     size_t size = file ? fread(data, 1, FILE_BYTES_MAX + 1, file) : 0;
     int number = file && !ferror(file) ? 0 : errno;

@@ -10,7 +10,7 @@ struct tk_refusal {
     const char *cause; /* the spec's word for it, a colon, and an explanation */
 };
 
-/* These functions return a secret that the caller must free, or NULL if the file is refused. */
+/* These functions return a secret that the caller must free, or nullptr if the file is refused. */
 char *tk_parse_secret_file(const uint8_t *data, size_t size, struct tk_refusal *refusal);
 char *tk_read_secret_file(const char *path, ticketing_error *error);
 

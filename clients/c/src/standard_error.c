@@ -79,5 +79,5 @@ void tk_write_to_standard_error(const char *text)
     bool is_broken = dprintf(STDERR_FILENO, "ticketing: %s\n", text) < 0 && errno == EPIPE;
     if (is_broken && !was_pending && is_sigpipe_pending())
         sigwait(&sigpipe, &taken);
-    pthread_sigmask(SIG_SETMASK, &callers_mask, NULL);
+    pthread_sigmask(SIG_SETMASK, &callers_mask, nullptr);
 }

@@ -124,7 +124,7 @@ static void await_release(ticketing_call *call)
 {
     int cancel_state; /* Destructors get here, and must not be unwound. */
     pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
-    ticketing_call_wait(call, TICKETING_CLIENT_CLOSE_TIMEOUT_MS, NULL, NULL);
+    ticketing_call_wait(call, TICKETING_CLIENT_CLOSE_TIMEOUT_MS, nullptr, nullptr);
     tk_lock(call->client);
     /* The call may also have ended by its own timeout, with the release still queued. */
     if (!call->call.is_done || !tk_is_ready(call->client->core))
@@ -141,7 +141,7 @@ static void await_release(ticketing_call *call)
  */
 static ticketing_call *release_unattended(ticketing_client *client, struct tk_ticket *ticket, int64_t now_ns)
 {
-    ticketing_call *call = NULL;
+    ticketing_call *call = nullptr;
     if (!client->has_loop && !client->is_pumping) {
         tk_process(client);
         bool may_be_down = !tk_is_ready(client->core) || tk_silence_may_be_dead(&client->core->link.silence);
@@ -150,7 +150,7 @@ static ticketing_call *release_unattended(ticketing_client *client, struct tk_ti
     } else {
         tk_read_before_release(client, now_ns);
     }
-    tk_release(ticket, call ? &call->call : NULL, now_ns);
+    tk_release(ticket, call ? &call->call : nullptr, now_ns);
     return call;
 }
 
@@ -167,10 +167,10 @@ static void report_unseen_loss(const ticketing_ticket *handle)
 
 void ticketing_ticket_free(ticketing_ticket *ticket)
 {
-    if (ticket == NULL)
+    if (ticket == nullptr)
         return;
     ticketing_client *client = ticket->client;
-    ticketing_call *call = NULL;
+    ticketing_call *call = nullptr;
     int64_t now_ns = tk_enter(client);
     if (is_ours(ticket)) {
         if (ticket->ticket->state == TK_HELD)
@@ -201,7 +201,7 @@ static ticketing_call *begin(ticketing_ticket *ticket, enum operation operation,
         tk_wait_lost(is_ours(ticket) ? ticket->ticket : inherited(ticket), &call->call, now_ns);
     } else if (!is_ours(ticket)) {
         ticketing_error error = forked_error();
-        tk_call_complete(client->core, &call->call, NULL, &error);
+        tk_call_complete(client->core, &call->call, nullptr, &error);
     } else if (operation == RELEASE) {
         ticket->was_released = true;
         tk_read_before_release(client, now_ns);
@@ -239,17 +239,17 @@ ticketing_status ticketing_begin_wait_lost(ticketing_ticket *ticket, ticketing_c
 
 ticketing_status ticketing_release(ticketing_ticket *ticket, ticketing_error *error)
 {
-    return tk_finish(begin(ticket, RELEASE, 0), -1, NULL, error);
+    return tk_finish(begin(ticket, RELEASE, 0), -1, nullptr, error);
 }
 
 ticketing_status ticketing_extend(ticketing_ticket *ticket, int64_t lease_ms, ticketing_error *error)
 {
-    ticketing_call *call = NULL;
+    ticketing_call *call = nullptr;
     ticketing_status status = ticketing_begin_extend(ticket, lease_ms, &call, error);
-    return status == TICKETING_OK ? tk_finish(call, -1, NULL, error) : status;
+    return status == TICKETING_OK ? tk_finish(call, -1, nullptr, error) : status;
 }
 
 ticketing_status ticketing_wait_lost(ticketing_ticket *ticket, int64_t timeout_ms)
 {
-    return tk_finish(begin(ticket, LOSS, 0), timeout_ms, NULL, NULL);
+    return tk_finish(begin(ticket, LOSS, 0), timeout_ms, nullptr, nullptr);
 }

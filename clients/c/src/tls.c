@@ -6,7 +6,7 @@ ticketing_status tk_tls_context_new(const ticketing_options *options, struct tk_
                                     ticketing_error *error)
 {
     (void)options;
-    *context = NULL;
+    *context = nullptr;
     *error = tk_error(TICKETING_INVALID_ARGUMENT, "this build of libticketing has no TLS: build it with"
                                                   " -DTICKETING_OPENSSL=ON");
     return error->status;
@@ -23,7 +23,7 @@ bool tk_tls_reload(struct tk_tls_context *context, ticketing_error *error)
 struct tk_tls *tk_tls_new(struct tk_tls_context *context, int fd, const char *host)
 {
     (void)context, (void)fd, (void)host;
-    return NULL;
+    return nullptr;
 }
 
 int tk_tls_handshake(struct tk_tls *tls, bool *wants_write, ticketing_error *error)
@@ -125,7 +125,7 @@ static int no_password(char *password, int size, int is_for_writing, void *data)
 static bool read_trusted(struct tk_tls_context *context, ticketing_error *error)
 {
     X509_STORE *trusted = X509_STORE_new();
-    if (context->ca.path == NULL) {
+    if (context->ca.path == nullptr) {
         X509_STORE_set_default_paths(trusted); /* If this fails, no certificate is trusted. */
     } else if (!tk_load_authorities(trusted, &context->ca, error)) {
         X509_STORE_free(trusted);
@@ -140,7 +140,8 @@ static bool read_trusted(struct tk_tls_context *context, ticketing_error *error)
 static bool load_certificate(SSL_CTX *loaded, const struct tk_tls_context *context, ticketing_error *error)
 {
     /* A pipe gave its key only once. */
-    EVP_PKEY *known = context->context && !context->key.is_regular ? SSL_CTX_get0_privatekey(context->context) : NULL;
+    EVP_PKEY *known =
+        context->context && !context->key.is_regular ? SSL_CTX_get0_privatekey(context->context) : nullptr;
     return tk_load_chain(loaded, &context->cert, error) && tk_load_key(loaded, &context->key, known, error);
 }
 
@@ -149,14 +150,14 @@ static bool read_certificate(struct tk_tls_context *context, ticketing_error *er
 {
     SSL_CTX *loaded = SSL_CTX_new(TLS_client_method()), *old = context->context;
     SSL_CTX_set_min_proto_version(loaded, TLS1_2_VERSION);
-    SSL_CTX_set_verify(loaded, SSL_VERIFY_PEER, NULL);
+    SSL_CTX_set_verify(loaded, SSL_VERIFY_PEER, nullptr);
     SSL_CTX_set_mode(loaded, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     context->wants_password = false;
     if (old) { /* OpenSSL would ask on the terminal, and block a running client. */
         SSL_CTX_set_default_passwd_cb(loaded, no_password);
         SSL_CTX_set_default_passwd_cb_userdata(loaded, context);
     }
-    bool is_loaded = context->cert.path == NULL || load_certificate(loaded, context, error);
+    bool is_loaded = context->cert.path == nullptr || load_certificate(loaded, context, error);
     if (is_loaded)
         context->context = loaded;
     SSL_CTX_free(is_loaded ? old : loaded);
@@ -183,7 +184,7 @@ ticketing_status tk_tls_context_new(const ticketing_options *options, struct tk_
     context->ca = tk_file_at(options->tls_ca);
     context->cert = tk_file_at(options->tls_cert);
     context->key = tk_file_at(options->tls_key ? options->tls_key : options->tls_cert);
-    context->server_name = name && *name ? tk_copy_text(name) : NULL; /* OpenSSL takes "" as any name. */
+    context->server_name = name && *name ? tk_copy_text(name) : nullptr; /* OpenSSL takes "" as any name. */
     if (name && *name == '.') { /* OpenSSL takes this as any name in that domain. */
         *error = tk_error(TICKETING_INVALID_ARGUMENT, "tls_server_name must be a whole name (got '%s')", name);
         return error->status;
@@ -193,7 +194,7 @@ ticketing_status tk_tls_context_new(const ticketing_options *options, struct tk_
 
 void tk_tls_context_free(struct tk_tls_context *context)
 {
-    if (context == NULL)
+    if (context == nullptr)
         return;
     if (!tk_has_openssl_shut_down()) {
         SSL_CTX_free(context->context);

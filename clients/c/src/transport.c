@@ -51,8 +51,8 @@ static void add_address(struct tk_addresses *found, const struct addrinfo *one)
 
 bool tk_resolve(const char *host, struct tk_addresses *found, ticketing_error *error)
 {
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *first = NULL;
-    int failed = getaddrinfo(host, NULL, &hints, &first);
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *first = nullptr;
+    int failed = getaddrinfo(host, nullptr, &hints, &first);
     int number = failed == EAI_SYSTEM ? errno : 0;
     found->count = 0;
     if (failed == 0) {

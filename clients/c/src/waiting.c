@@ -35,7 +35,7 @@ static struct tk_list *waiting_for(ticketing_canceller *canceller)
 
 void tk_wake_cancelled(ticketing_client *client)
 {
-    for (ticketing_canceller *one = atomic_exchange(&client->cancelled, NULL); one; one = one->next)
+    for (ticketing_canceller *one = atomic_exchange(&client->cancelled, nullptr); one; one = one->next)
         for (struct tk_list *list = waiting_for(one), *node = list->next; node != list; node = node->next)
             pthread_cond_signal(&TK_CONTAINER(node, ticketing_call, cancellable)->ended);
 }
@@ -55,7 +55,7 @@ static void abandon_pump(void *data)
     ticketing_client *client = data;
     tk_lock(client);
     client->is_pumping = false;
-    client->pump = NULL;
+    client->pump = nullptr;
     tk_wake_next_pump(client);
     tk_unlock(client);
 }
@@ -87,7 +87,7 @@ static void pump(ticketing_client *client, ticketing_call *call, int64_t until_n
     poll_unlocked(client, watched,
                   until_ns <= now_ns ? 0 : (int)((until_ns - now_ns + TK_NS_PER_MS - 1) / TK_NS_PER_MS));
     client->is_pumping = false;
-    client->pump = NULL;
+    client->pump = nullptr;
     if (watched[0].revents || client->wake[0] < 0)
         drain_pipe(client);
     tk_process(client);
@@ -191,7 +191,7 @@ void tk_catch_up(ticketing_client *client, const struct tk_ticket *ticket, int64
     pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
     while (!client->is_pumping && is_behind(ticket) && tk_clock_ns() < until_ns)
         if (!tk_look_up(client))
-            pump(client, NULL, until_ns);
+            pump(client, nullptr, until_ns);
     tk_wake_next_pump(client);
     tk_restore_thread_cancel(client);
     pthread_setcancelstate(cancel_state, &cancel_state);

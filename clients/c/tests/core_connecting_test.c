@@ -50,7 +50,7 @@ static void a_single_server_may_be_listed_twice(void)
 static bool uses_default_url(const char *url)
 {
     ticketing_client *client;
-    CHECK(ticketing_client_new(url, NULL, &client, NULL) == TICKETING_OK);
+    CHECK(ticketing_client_new(url, nullptr, &client, nullptr) == TICKETING_OK);
     bool is_default = client->settings.uses_default_url;
     ticketing_client_free(client);
     return is_default;
@@ -60,9 +60,9 @@ static bool uses_default_url(const char *url)
 static void the_default_address_needs_both_the_url_and_the_variable_unset(void)
 {
     setenv("TICKETING_URL", "ticketing://127.0.0.1", 1);
-    CHECK(!uses_default_url(NULL));
+    CHECK(!uses_default_url(nullptr));
     setenv("TICKETING_URL", " ", 1);
-    CHECK(uses_default_url(NULL) && !uses_default_url("ticketing://127.0.0.1"));
+    CHECK(uses_default_url(nullptr) && !uses_default_url("ticketing://127.0.0.1"));
 }
 
 static void fail_attempt(struct rig *rig, ticketing_status status)
@@ -109,7 +109,7 @@ static void a_call_says_that_the_url_is_unset_only_before_the_first_connection(v
             rig_advance(&rig, 50);
         }
         CHECK(call->error.status == TICKETING_CONNECTION && strstr(call->error.text, "refused"));
-        CHECK((strstr(call->error.text, UNSET) == NULL) == has_connected);
+        CHECK((strstr(call->error.text, UNSET) == nullptr) == has_connected);
         rig_free(call);
         rig_end(&rig);
     }

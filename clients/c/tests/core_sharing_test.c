@@ -38,7 +38,7 @@ static void cancel(struct rig *rig, struct tk_call *call)
 
 static void expect_error(struct tk_call *call, ticketing_status status, const char *part)
 {
-    CHECK(call->error.status == status && strstr(call->error.text, part) && call->inspection == NULL);
+    CHECK(call->error.status == status && strstr(call->error.text, part) && call->inspection == nullptr);
     rig_free(call);
 }
 
@@ -91,7 +91,7 @@ static void a_server_without_version_5_gets_no_hello(void)
         greeting[TICKETING_GREETING_MAGIC_BYTES + 1] = servers[i].highest;
         rig_begin(&rig);
         rig_receive(&rig, greeting, sizeof greeting);
-        CHECK(rig_sent(&rig) == NULL);
+        CHECK(rig_sent(&rig) == nullptr);
         const char *found = strstr(rig.core->round_failure.text, "no common version");
         CHECK(found && strcmp(found, servers[i].error) == 0);
         rig_end(&rig);
@@ -110,7 +110,7 @@ static void an_error_reply_fails_one_call_and_keeps_the_connection(void)
     CHECK(!inspect->is_done);
     rig_reply_error(&rig, 2, TICKETING_WIRE_ERROR_FORBIDDEN, "why");
     expect_error(inspect, TICKETING_AUTH, "why");
-    CHECK(tk_is_ready(rig.core) && rig_sent(&rig) == NULL);
+    CHECK(tk_is_ready(rig.core) && rig_sent(&rig) == nullptr);
     rig_end(&rig);
 }
 
@@ -180,7 +180,7 @@ static void an_inspect_is_resent_after_a_malformed_reply_and_still_times_out(voi
     rig_advance(&rig, 10000);
     expect_error(call, TICKETING_CONNECTION, "no answer");
     answer_inspect(&rig, 1, 1, 2, "a");
-    CHECK(tk_is_ready(rig.core) && rig_sent(&rig) == NULL);
+    CHECK(tk_is_ready(rig.core) && rig_sent(&rig) == nullptr);
     rig_end(&rig);
 }
 

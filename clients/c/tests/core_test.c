@@ -64,7 +64,7 @@ static bool is_renewed(int64_t lease_ms, int of_client, int of_call)
     }
     rig_free(call);
     rig_end(&rig);
-    return extend != NULL;
+    return extend != nullptr;
 }
 
 /* REQ-DEFAULT-FIXED */
@@ -109,7 +109,7 @@ static void closing_marks_tickets_as_lost(void)
         tk_wait_lost(granted->ticket, lost, rig.now_ns);
         tk_core_close(rig.core, closing, rig.now_ns);
         CHECK(lost->is_done && granted->ticket->reason == TICKETING_LOST_CLOSED);
-        CHECK((rig_sent(&rig) != NULL) == releases);
+        CHECK((rig_sent(&rig) != nullptr) == releases);
         for (int ms = 0; ms < 1000; ms += 50)
             rig_advance(&rig, 50);
         rig_free(lost);
@@ -130,7 +130,7 @@ static void a_cancel_request_is_sent_only_if_the_acquire_was_sent(void)
     rig_welcome(&rig, 3600);
     struct tk_call *unsent = rig_acquire(&rig, "k", 1000, TICKETING_DEFAULT, 0);
     tk_core_cancel(rig.core, unsent, rig.now_ns);
-    CHECK(unsent->error.status == TICKETING_CANCELLED && rig_sent(&rig) == NULL);
+    CHECK(unsent->error.status == TICKETING_CANCELLED && rig_sent(&rig) == nullptr);
     struct tk_call *sent = rig_acquire(&rig, "k", 1000, TICKETING_DEFAULT, 0);
     expect_frame(&rig, TICKETING_OP_ACQUIRE, 2);
     tk_core_cancel(rig.core, sent, rig.now_ns);
@@ -200,7 +200,7 @@ static void a_silent_connection_is_pinged_once_and_then_closed(void)
     rig_advance(&rig, 2000);
     expect_frame(&rig, TICKETING_OP_PING, 0);
     rig_advance(&rig, 2000);
-    CHECK(rig_sent(&rig) == NULL && tk_is_ready(rig.core));
+    CHECK(rig_sent(&rig) == nullptr && tk_is_ready(rig.core));
     rig_reply_ping(&rig, 0);
     rig_advance(&rig, 2000);
     expect_frame(&rig, TICKETING_OP_PING, 0);
@@ -248,7 +248,7 @@ static void calls_complete_at_their_timeouts_if_the_server_never_replies(void)
     CHECK(!waiting->is_done);
     rig_advance(&rig, 100);
     CHECK(waiting->error.status == TICKETING_TIMEOUT && !releasing->is_done);
-    CHECK(!ticketing_error_ended_by_server(&waiting->error) && !ticketing_error_ended_by_server(NULL));
+    CHECK(!ticketing_error_ended_by_server(&waiting->error) && !ticketing_error_ended_by_server(nullptr));
     rig_advance(&rig, 1500);
     CHECK(releasing->is_done && releasing->error.status == TICKETING_OK && !try->is_done);
     rig_advance(&rig, 7000);
@@ -337,7 +337,7 @@ static void valid_urls_are_parsed_and_invalid_ones_rejected(void)
     ticketing_error error;
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         CHECK(tk_parse_url(wrong[i], &target, &error) == TICKETING_INVALID_ARGUMENT);
-        CHECK(strstr(error.text, "hunter2") == NULL);
+        CHECK(strstr(error.text, "hunter2") == nullptr);
     }
     CHECK(tk_parse_url("ticketings://a,[::1]:7,a:5225/", &target, &error) == TICKETING_OK);
     CHECK(target.tls && target.count == 2);
@@ -430,7 +430,7 @@ static bool warns_of_own_key(bool is_held_before)
     CHECK(tk_list_is_empty(&rig.core->notices));
     rig_advance(&rig, 60000);
     struct tk_notice *warning = TK_CONTAINER(rig.core->notices.next, struct tk_notice, node);
-    bool blames = strstr(warning->text, "itself") != NULL;
+    bool blames = strstr(warning->text, "itself") != nullptr;
     tk_list_remove(&warning->node);
     tk_notice_free(warning);
     CHECK(tk_list_is_empty(&rig.core->notices));

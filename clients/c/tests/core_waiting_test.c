@@ -41,7 +41,7 @@ static bool logs(struct rig *rig, int64_t ms, int lines, int blaming)
     rig->settings.logged = false;
     for (struct tk_list *notices = &rig->core->notices; !tk_list_is_empty(notices); lines--) {
         struct tk_notice *notice = TK_CONTAINER(notices->next, struct tk_notice, node);
-        blaming -= strstr(notice->text, "not reentrant") != NULL;
+        blaming -= strstr(notice->text, "not reentrant") != nullptr;
         tk_list_remove(&notice->node);
         tk_notice_free(notice);
     }
@@ -98,7 +98,7 @@ static void a_silent_leader_gets_a_ping_and_then_a_scout(void)
     connect_to(&rig, TICKETING_ROLE_LEADER, 2);
     struct tk_call *call = wait_for(&rig, "k", 1);
     rig_advance(&rig, 249);
-    CHECK(rig_sent(&rig) == NULL);
+    CHECK(rig_sent(&rig) == nullptr);
     rig_advance(&rig, 1);
     const uint8_t *ping = rig_sent(&rig);
     CHECK(ping && ping[0] == TICKETING_OP_PING);

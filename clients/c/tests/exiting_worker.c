@@ -30,21 +30,22 @@ static pthread_t worker;
 static sem_t has_begun, is_joining;
 static bool has_succeeded;
 
-static bool has_word(const char *word) { return strstr(getenv("WORKER"), word) != NULL; }
+static bool has_word(const char *word) { return strstr(getenv("WORKER"), word) != nullptr; }
 
 static bool learns_of_loss(ticketing_client *client, ticketing_ticket *ticket)
 {
     ticketing_client *new_client;
     ticketing_ticket *new_ticket;
-    return ticketing_ticket_check(ticket, NULL) == TICKETING_LOST &&
-           ticketing_acquire(client, "next job", NULL, &new_ticket, NULL) == TICKETING_CLOSED &&
-           ticketing_connect(NULL, NULL, &new_client, NULL) == TICKETING_CLOSED;
+    return ticketing_ticket_check(ticket, nullptr) == TICKETING_LOST &&
+           ticketing_acquire(client, "next job", nullptr, &new_ticket, nullptr) == TICKETING_CLOSED &&
+           ticketing_connect(nullptr, nullptr, &new_client, nullptr) == TICKETING_CLOSED;
 }
 
 static bool keeps_lock(ticketing_ticket *ticket)
 {
-    poll(NULL, 0, has_word("brief") ? 50 : (int)ticketing_ticket_lease_ms(ticket) * 6 / 5);
-    return ticketing_ticket_check(ticket, NULL) == TICKETING_OK && ticketing_release(ticket, NULL) == TICKETING_OK;
+    poll(nullptr, 0, has_word("brief") ? 50 : (int)ticketing_ticket_lease_ms(ticket) * 6 / 5);
+    return ticketing_ticket_check(ticket, nullptr) == TICKETING_OK &&
+           ticketing_release(ticket, nullptr) == TICKETING_OK;
 }
 
 static void *work(void *)
@@ -53,8 +54,8 @@ static void *work(void *)
     ticketing_ticket *ticket;
     ticketing_acquire_options options = TICKETING_ACQUIRE_OPTIONS;
     options.lease_ms = atoi(getenv("WORKER"));
-    CHECK(ticketing_connect(NULL, NULL, &client, NULL) == TICKETING_OK);
-    CHECK(ticketing_acquire(client, getenv("WORKER"), &options, &ticket, NULL) == TICKETING_OK);
+    CHECK(ticketing_connect(nullptr, nullptr, &client, nullptr) == TICKETING_OK);
+    CHECK(ticketing_acquire(client, getenv("WORKER"), &options, &ticket, nullptr) == TICKETING_OK);
     int connection = ticketing_descriptor(client);
     sem_post(&has_begun);
     sem_wait(&is_joining);
@@ -63,13 +64,13 @@ static void *work(void *)
     has_succeeded = has_word("loses") ? learns_of_loss(client, ticket) : keeps_lock(ticket);
     ticketing_ticket_free(ticket);
     ticketing_client_free(client);
-    return NULL;
+    return nullptr;
 }
 
 static void join_worker(void *)
 {
     sem_post(&is_joining);
-    pthread_join(worker, NULL);
+    pthread_join(worker, nullptr);
     if (!has_succeeded)
         _Exit(1);
 }
@@ -81,14 +82,14 @@ __attribute__((constructor)) static void make_pool(void)
     if (has_word("library"))
         join_in_library_destructor(join_worker);
     else
-        __cxa_atexit(join_worker, NULL, &__dso_handle);
+        __cxa_atexit(join_worker, nullptr, &__dso_handle);
 }
 
 void use_a_lock(bool)
 {
     if (has_word("openssl"))
-        CHECK(((int (*)(uint64_t, const void *))dlsym(RTLD_DEFAULT, "OPENSSL_init_ssl"))(0, NULL) == 1);
-    CHECK(pthread_create(&worker, NULL, work, NULL) == 0);
+        CHECK(((int (*)(uint64_t, const void *))dlsym(RTLD_DEFAULT, "OPENSSL_init_ssl"))(0, nullptr) == 1);
+    CHECK(pthread_create(&worker, nullptr, work, nullptr) == 0);
     sem_wait(&has_begun);
 }
 

@@ -69,9 +69,9 @@ static void an_id_is_random_unless_it_was_given_in_this_process(void)
     const uint64_t id = 42;
     ticketing_options options = TICKETING_OPTIONS;
     ticketing_client *drawn, *given;
-    CHECK(ticketing_client_new("ticketing://127.0.0.1:1", &options, &drawn, NULL) == TICKETING_OK);
+    CHECK(ticketing_client_new("ticketing://127.0.0.1:1", &options, &drawn, nullptr) == TICKETING_OK);
     options.client_id = &id;
-    CHECK(ticketing_client_new("ticketing://127.0.0.1:1", &options, &given, NULL) == TICKETING_OK);
+    CHECK(ticketing_client_new("ticketing://127.0.0.1:1", &options, &given, nullptr) == TICKETING_OK);
     CHECK(has_random_id(drawn) && !has_random_id(given));
     pid_t child = fork();
     if (child == 0)

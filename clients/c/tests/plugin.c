@@ -9,8 +9,8 @@ void use_a_lock(bool closes)
 {
     ticketing_client *client;
     ticketing_ticket *ticket;
-    CHECK(ticketing_connect(NULL, NULL, &client, NULL) == TICKETING_OK);
-    CHECK(ticketing_acquire(client, "plugin", NULL, &ticket, NULL) == TICKETING_OK);
+    CHECK(ticketing_connect(nullptr, nullptr, &client, nullptr) == TICKETING_OK);
+    CHECK(ticketing_acquire(client, "plugin", nullptr, &ticket, nullptr) == TICKETING_OK);
     if (closes) {
         ticketing_ticket_free(ticket);
         ticketing_client_free(client);

@@ -14,7 +14,7 @@ int main(int count, char **arguments)
     CHECK(plugin);
     void (*use_a_lock)(bool) = (void (*)(bool))dlsym(plugin, "use_a_lock");
     use_a_lock(strcmp(arguments[2], "closes") == 0);
-    CHECK(dlclose(plugin) == 0 && dlopen(arguments[1], RTLD_NOW | RTLD_NOLOAD) == NULL);
+    CHECK(dlclose(plugin) == 0 && dlopen(arguments[1], RTLD_NOW | RTLD_NOLOAD) == nullptr);
     sleep(1); /* A thread that is left would wake several times. */
 
     /* The library has registered handlers for forks and for the exit. */

@@ -10,5 +10,5 @@ void join_in_library_destructor(void (*join)(void *)) { join_workers = join; }
 __attribute__((destructor)) static void destroy_pool(void)
 {
     if (join_workers)
-        join_workers(NULL);
+        join_workers(nullptr);
 }

@@ -30,7 +30,7 @@ static char *unread; /* the rest of the current line */
 
 static char *next_word(void)
 {
-    CHECK(unread != NULL);
+    CHECK(unread != nullptr);
     return strsep(&unread, " ");
 }
 
@@ -60,13 +60,13 @@ static struct call *next_known_call(void)
     struct call *call = latest_call;
     while (call && call->id != id)
         call = call->earlier;
-    CHECK(call != NULL);
+    CHECK(call != nullptr);
     return call;
 }
 
 static struct tk_ticket *ticket_of(const struct call *call)
 {
-    CHECK(call->core_call.ticket != NULL);
+    CHECK(call->core_call.ticket != nullptr);
     return call->core_call.ticket;
 }
 
@@ -192,7 +192,7 @@ static void drain(void)
 
 static void discard_core(void)
 {
-    if (core == NULL)
+    if (core == nullptr)
         return;
     settings.observed = false;
     tk_shut_down(core, "the trace is over", TICKETING_LOST_CLOSED, now_ns);
@@ -308,9 +308,9 @@ static void on_cancel(void)
     struct call *call = next_known_call();
     call->is_abandoned = true;
     if (call->core_call.ticket) {
-        tk_release(call->core_call.ticket, NULL, now_ns);
+        tk_release(call->core_call.ticket, nullptr, now_ns);
         tk_ticket_unref(call->core_call.ticket);
-        call->core_call.ticket = NULL;
+        call->core_call.ticket = nullptr;
     } else {
         tk_core_cancel(core, &call->core_call, now_ns);
     }
@@ -334,13 +334,13 @@ static void on_resolved(void)
         snprintf(literal.host, sizeof literal.host, "%s", strsep(&list, ","));
         CHECK(found.count < TK_ADDRESSES_MAX && tk_literal_address(&literal, &found.all[found.count]));
     }
-    tk_core_resolved(core, name, &found, NULL, now_ns);
+    tk_core_resolved(core, name, &found, nullptr, now_ns);
 }
 
 static void on_not_resolved(void)
 {
     ticketing_error error = tk_error(TICKETING_CONNECTION, "no such name");
-    tk_core_resolved(core, tk_names_get(&core->names, next_word()), NULL, &error, now_ns);
+    tk_core_resolved(core, tk_names_get(&core->names, next_word()), nullptr, &error, now_ns);
 }
 
 static void on_receive(void)
@@ -409,7 +409,7 @@ static void answer(char *line)
     unread = line;
     int64_t line_ns = next_number();
     const char *verb = next_word();
-    CHECK(core != NULL || strcmp(verb, "new") == 0);
+    CHECK(core != nullptr || strcmp(verb, "new") == 0);
     if (strcmp(verb, "tick") == 0)
         tick(line_ns);
     now_ns = line_ns;
@@ -423,7 +423,7 @@ static void answer(char *line)
 
 int main(void)
 {
-    char *row = NULL;
+    char *row = nullptr;
     size_t room = 0;
     while (getline(&row, &room, stdin) > 0) {
         row[strcspn(row, "\n")] = '\0';

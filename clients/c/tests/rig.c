@@ -20,7 +20,7 @@ void rig_begin_with_url(struct rig *rig, const char *url)
     rig->settings.release_on_close = true;
     rig->now_ns = 1000 * TK_NS_PER_S;
     rig->core = tk_core_new(&rig->settings);
-    tk_core_open(rig->core, NULL, rig->now_ns);
+    tk_core_open(rig->core, nullptr, rig->now_ns);
 }
 
 void rig_end(struct rig *rig)
@@ -155,7 +155,7 @@ const uint8_t *rig_sent(struct rig *rig)
     if (rig->output_size == 0)
         rig->output_size = tk_core_output(rig->core, &rig->core->link, rig->output, sizeof rig->output, rig->now_ns);
     if (rig->output_size == 0)
-        return NULL;
+        return nullptr;
     size_t size = TICKETING_HEADER_BYTES + tk_get(rig->output + 1, 2);
     memcpy(frame, rig->output, size);
     rig->output_size -= size;

@@ -42,7 +42,7 @@ void rig_reply_error(struct rig *rig, uint64_t id, uint8_t code, const char *tex
 void rig_receive(struct rig *rig, const uint8_t *data, size_t size);
 /* Advances the clock. */
 void rig_advance(struct rig *rig, int64_t ms);
-/* Returns the next frame that the core sends, or NULL. The first byte is the op. */
+/* Returns the next frame that the core sends, or nullptr. The first byte is the op. */
 const uint8_t *rig_sent(struct rig *rig);
 
 /* These functions read one field of a frame from rig_sent(). */

@@ -9,18 +9,18 @@ static size_t unhex(char *text)
 {
     size_t size = strlen(text) / 2;
     for (size_t i = 0; i < size; i++)
-        text[i] = (char)strtol((char[]){text[2 * i], text[2 * i + 1], '\0'}, NULL, 16);
+        text[i] = (char)strtol((char[]){text[2 * i], text[2 * i + 1], '\0'}, nullptr, 16);
     text[size] = '\0';
     return size;
 }
 
-static char *field(void) { return strtok(NULL, "\t\n"); }
+static char *field(void) { return strtok(nullptr, "\t\n"); }
 
 /* REQ-URL-SECRETFILE */
 static void secret_files_are_parsed_as_the_spec_says(void)
 {
     FILE *file = fopen(VECTORS "/../secret-files.txt", "r");
-    char *line = NULL;
+    char *line = nullptr;
     size_t room = 0, cases = 0;
     CHECK(file);
     while (getline(&line, &room, file) > 0) {
@@ -33,7 +33,7 @@ static void secret_files_are_parsed_as_the_spec_says(void)
         if (strcmp(verdict, "ok") == 0) {
             CHECK(secret && unhex(expected) > 0 && strcmp(secret, expected) == 0);
         } else {
-            CHECK(secret == NULL && refusal.line == atoi(expected));
+            CHECK(secret == nullptr && refusal.line == atoi(expected));
             CHECK(strncmp(refusal.cause, cause, strlen(cause)) == 0 && refusal.cause[strlen(cause)] == ':');
         }
         free(secret);

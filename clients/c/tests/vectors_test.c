@@ -20,7 +20,7 @@ static struct bytes bytes_of(const char *name)
     char wanted[80];
     snprintf(wanted, sizeof wanted, "\n%s: ", name);
     const char *at = strstr(stanza, wanted);
-    CHECK(at != NULL);
+    CHECK(at != nullptr);
     at += strlen(wanted);
     at += strncmp(at, "x:", 2) == 0 ? 2 : 0;
     for (unsigned byte; sscanf(at, "%2x", &byte) == 1 && *at != '\n'; at += 2)
@@ -33,11 +33,11 @@ static unsigned long long number_of(const char *name)
     char wanted[80];
     snprintf(wanted, sizeof wanted, "\n%s: ", name);
     const char *at = strstr(stanza, wanted);
-    CHECK(at != NULL);
-    return strtoull(at + strlen(wanted), NULL, 10);
+    CHECK(at != nullptr);
+    return strtoull(at + strlen(wanted), nullptr, 10);
 }
 
-static bool has(const char *line) { return strstr(stanza, line) != NULL; }
+static bool has(const char *line) { return strstr(stanza, line) != nullptr; }
 
 static void check_hash(void)
 {
@@ -75,7 +75,7 @@ static void check_reply(void)
     char why[100];
     CHECK(tk_frame_size(wire.data, wire.size, why, sizeof why) == (int)wire.size);
     struct tk_reply reply = tk_parse_reply(wire.data);
-    CHECK(tk_reply_fault(&reply) == NULL);
+    CHECK(tk_reply_fault(&reply) == nullptr);
     if (has("\nrequest_id: "))
         CHECK(reply.id == number_of("request_id"));
     if (has("\ntoken: "))
@@ -102,7 +102,7 @@ static void check_malformed(void)
     } else {
         CHECK(size == (int)wire.size);
         struct tk_reply reply = tk_parse_reply(wire.data);
-        CHECK(tk_reply_fault(&reply) != NULL);
+        CHECK(tk_reply_fault(&reply) != nullptr);
     }
 }
 
@@ -112,10 +112,10 @@ static void each_vector(const char *name, void (*check)(void))
     int count = 0;
     snprintf(path, sizeof path, "%s/%s", VECTORS, name);
     FILE *file = fopen(path, "r");
-    CHECK(file != NULL);
+    CHECK(file != nullptr);
     strcpy(stanza, "\n");
     for (bool more = true; more;) {
-        more = fgets(line, sizeof line, file) != NULL;
+        more = fgets(line, sizeof line, file) != nullptr;
         if (more && line[0] != '\n' && line[0] != '#') {
             strcat(stanza, line);
         } else if (strlen(stanza) > 1) {

@@ -26,7 +26,7 @@ static int compare(const void *one, const void *other)
 
 static ticketing_status check_key(const ticketing_key *key, size_t prefix_size, ticketing_error *error)
 {
-    if (key->size == 0 || key->data == NULL)
+    if (key->size == 0 || key->data == nullptr)
         return REFUSE(error, "the key is empty: it must have 1 to %d bytes", TICKETING_KEY_BYTES_MAX);
     if (key->size > TICKETING_KEY_BYTES_MAX - prefix_size)
         return REFUSE(error, "the key has %zu bytes%s: the limit is %d", prefix_size + key->size,
@@ -137,7 +137,7 @@ ticketing_status tk_check_acquire_options(const ticketing_acquire_options *given
                                           ticketing_error *error)
 {
     *options = (struct tk_acquire_options){.auto_extend = -1};
-    if (given == NULL)
+    if (given == nullptr)
         return TICKETING_OK;
     if (given->size != sizeof *given)
         return REFUSE(error,
@@ -217,7 +217,7 @@ void tk_format_reference(uint64_t token, const ticketing_key *key, char *referen
 static int digit_of(char c)
 {
     static const char digits[] = "0123456789abcdef0123456789ABCDEF";
-    const char *at = c ? strchr(digits, c) : NULL;
+    const char *at = c ? strchr(digits, c) : nullptr;
     return at ? (int)((at - digits) % 16) : -1;
 }
 

@@ -6,7 +6,7 @@
 
 static void *checked(void *memory)
 {
-    if (memory == NULL) {
+    if (memory == nullptr) {
         fputs("ticketing: out of memory\n", stderr);
         abort();
     }
@@ -17,7 +17,7 @@ void *tk_allocate(size_t size) { return checked(calloc(1, size)); }
 
 void *tk_reallocate(void *memory, size_t size) { return checked(realloc(memory, size)); }
 
-char *tk_copy_text(const char *text) { return text ? checked(strdup(text)) : NULL; }
+char *tk_copy_text(const char *text) { return text ? checked(strdup(text)) : nullptr; }
 
 void tk_list_init(struct tk_list *node) { node->next = node->previous = node; }
 
@@ -90,7 +90,7 @@ void tk_table_add(struct tk_table *table, struct tk_entry *entry)
 struct tk_entry *tk_table_find(const struct tk_table *table, uint64_t key)
 {
     if (table->size == 0)
-        return NULL;
+        return nullptr;
     struct tk_entry *entry = *bucket_of(table, key);
     while (entry && entry->key != key)
         entry = entry->next;

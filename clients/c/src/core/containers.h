@@ -74,7 +74,7 @@ void tk_alarm_set(struct tk_deadlines *deadlines, struct tk_alarm *alarm, enum t
 void tk_alarm_clear(struct tk_deadlines *deadlines, struct tk_alarm *alarm);
 /* Returns the earliest deadline, or TK_NEVER if there is none. */
 int64_t tk_next_due(const struct tk_deadlines *deadlines);
-/* Removes and returns the earliest expired alarm. Returns NULL if no alarm has expired. */
+/* Removes and returns the earliest expired alarm. Returns nullptr if no alarm has expired. */
 struct tk_alarm *tk_pop_due(struct tk_deadlines *deadlines, int64_t now_ns);
 /* Whether the alarm's deadline is so far in the past that the client can't have been running. */
 bool tk_alarm_is_overdue(const struct tk_alarm *alarm, int64_t now_ns);

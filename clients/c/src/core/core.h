@@ -89,7 +89,7 @@ struct tk_notice {
 /* Prepares a call whose memory is all zeros. */
 void tk_call_init(struct tk_call *call);
 /*
- * Completes a call. A NULL `error` indicates success. `call` may be NULL if no caller is waiting.
+ * Completes a call. A null `error` indicates success. `call` may be nullptr if no caller is waiting.
  */
 void tk_call_complete(struct tk_core *core, struct tk_call *call, struct tk_ticket *ticket,
                       const ticketing_error *error);
@@ -290,7 +290,7 @@ ticketing_status tk_core_ping(struct tk_core *core, struct tk_call *call, int64_
 void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns);
 void tk_core_cancel(struct tk_core *core, struct tk_call *call, int64_t now_ns);
 
-/* Reports the end of a look-up. If it failed, `found` is NULL, and `error` says why. */
+/* Reports the end of a look-up. If it failed, `found` is nullptr, and `error` says why. */
 void tk_core_resolved(struct tk_core *core, struct tk_name *name, const struct tk_addresses *found,
                       const ticketing_error *error, int64_t now_ns);
 /* Lets an attempt go on with its name's last answer, instead of a look-up. */
@@ -322,13 +322,13 @@ void tk_resend_pending(struct tk_core *core, int64_t now_ns);
 void tk_drop_abandoned(struct tk_core *core);
 bool tk_has_pending_cleanup(struct tk_core *core, int64_t now_ns);
 /*
- * These functions return the request that a reply belongs to, or NULL. tk_take_pending() also removes
+ * These functions return the request that a reply belongs to, or nullptr. tk_take_pending() also removes
  * the request from the table, so the caller must free it.
  */
 struct tk_request *tk_find_pending(struct tk_core *core, uint64_t id, const char *ops);
 struct tk_request *tk_take_pending(struct tk_core *core, uint64_t id, const char *ops);
 /*
- * Handles a reply. Returns an error message if the reply is invalid, or NULL otherwise. Sets
+ * Handles a reply. Returns an error message if the reply is invalid, or nullptr otherwise. Sets
  * `must_disconnect` if the connection must be dropped.
  */
 const char *tk_read_reply(struct tk_core *core, const struct tk_reply *reply, int64_t now_ns, bool *must_disconnect);

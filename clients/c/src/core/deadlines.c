@@ -69,7 +69,7 @@ int64_t tk_next_due(const struct tk_deadlines *deadlines)
 struct tk_alarm *tk_pop_due(struct tk_deadlines *deadlines, int64_t now_ns)
 {
     if (tk_next_due(deadlines) > now_ns)
-        return NULL;
+        return nullptr;
     struct tk_alarm *alarm = deadlines->heap[0];
     tk_alarm_clear(deadlines, alarm);
     return alarm;

@@ -26,10 +26,10 @@ void tk_call_init(struct tk_call *call) { tk_list_init(&call->node); }
 void tk_call_complete(struct tk_core *core, struct tk_call *call, struct tk_ticket *ticket,
                       const ticketing_error *error)
 {
-    if (call == NULL || call->is_done)
+    if (call == nullptr || call->is_done)
         return;
     call->is_done = true;
-    call->request = NULL;
+    call->request = nullptr;
     if (error)
         call->error = *error;
     if (ticket)
@@ -41,7 +41,7 @@ void tk_call_complete(struct tk_core *core, struct tk_call *call, struct tk_tick
 void tk_calls_complete(struct tk_core *core, struct tk_list *calls, const ticketing_error *error)
 {
     while (!tk_list_is_empty(calls))
-        tk_call_complete(core, TK_CONTAINER(calls->next, struct tk_call, node), NULL, error);
+        tk_call_complete(core, TK_CONTAINER(calls->next, struct tk_call, node), nullptr, error);
 }
 
 static void add_log_line(struct tk_core *core, ticketing_log_level level, const char *text)

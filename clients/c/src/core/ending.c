@@ -21,14 +21,14 @@ void tk_core_cancel(struct tk_core *core, struct tk_call *call, int64_t now_ns)
         tk_abandon_opening(core, &error);
         tk_shut_down(core, "opening the client was cancelled", TICKETING_LOST_CLOSED, now_ns);
     } else {
-        tk_call_complete(core, call, NULL, &error);
+        tk_call_complete(core, call, nullptr, &error);
     }
 }
 
 static void send_cancel(struct tk_core *core, uint64_t acquire_id, uint32_t lease_ms, struct tk_keys *keys,
                         int64_t now_ns)
 {
-    struct tk_request *request = tk_request_new(TICKETING_OP_CANCEL, NULL, now_ns);
+    struct tk_request *request = tk_request_new(TICKETING_OP_CANCEL, nullptr, now_ns);
     request->acquire_id = acquire_id;
     request->lease_ms = lease_ms;
     request->keys = tk_keys_ref(keys);
@@ -50,12 +50,12 @@ void tk_abort_request(struct tk_core *core, struct tk_request *request, const ti
         tk_extend_on_failed(request, error, now_ns);
         tk_withdraw(core, request);
     } else if (ticket) { /* The ticket is being confirmed. */
-        tk_settle(core, request, NULL, error);
-        ticket->acquire = NULL;
-        tk_release(ticket, NULL, now_ns);
+        tk_settle(core, request, nullptr, error);
+        ticket->acquire = nullptr;
+        tk_release(ticket, nullptr, now_ns);
         tk_request_free(core, request);
     } else {
-        tk_settle(core, request, NULL, error);
+        tk_settle(core, request, nullptr, error);
         if (tk_is_acquire(request) && request->send_count > 0 && !request->is_cancelled)
             send_cancel(core, request->entry.key, request->lease_ms, request->keys, now_ns);
         tk_withdraw(core, request);
@@ -117,10 +117,10 @@ void tk_on_request_deadline(struct tk_core *core, struct tk_request *request, in
     if (now_ns < request->timeout_at_ns) {
         tk_alarm_set(&core->deadlines, alarm, TK_OWNER_REQUEST, tk_earlier(request->timeout_at_ns, request->warn_ns));
     } else if (request->op == TICKETING_OP_RELEASE) {
-        if (request->ticket->release_error == NULL)
+        if (request->ticket->release_error == nullptr)
             tk_log(core, TICKETING_LOG_WARNING, "the release of %s has no answer yet, and stays queued",
                    tk_quote(request->keys).text);
-        tk_complete_release(request, NULL, now_ns);
+        tk_complete_release(request, nullptr, now_ns);
     } else if (!tk_is_acquire(request) || request->wait_ms == TICKETING_WAIT_MS_TRY) {
         long long timeout_ms = core->settings->reply_timeout_ns / TK_NS_PER_MS;
         ticketing_error error =
@@ -203,10 +203,10 @@ static size_t fail_requests(struct tk_core *core, struct cleanup *cleanups, cons
             continue;
         if (tk_is_acquire(request) && !request->is_settled && !request->is_cancelled && request->send_count > 0)
             cleanups[count++] =
-                (struct cleanup){request->entry.key, request->lease_ms, tk_keys_ref(request->keys), NULL};
+                (struct cleanup){request->entry.key, request->lease_ms, tk_keys_ref(request->keys), nullptr};
         if (request->ticket && request->ticket->extending == request)
-            request->ticket->extending = NULL;
-        tk_settle(core, request, NULL, error);
+            request->ticket->extending = nullptr;
+        tk_settle(core, request, nullptr, error);
         tk_withdraw(core, request);
     }
     return count;
@@ -221,7 +221,7 @@ static void fail_confirming(struct tk_core *core, struct tk_ticket **tickets, si
 {
     for (size_t i = 0; i < count; i++)
         if (tickets[i]->acquire)
-            tk_settle(core, tickets[i]->acquire, NULL, error);
+            tk_settle(core, tickets[i]->acquire, nullptr, error);
 }
 
 /*
@@ -237,14 +237,14 @@ static void abort_for_close(struct tk_core *core, int64_t now_ns)
     struct cleanup *cleanups = tk_allocate((core->requests.count + held + 1) * sizeof *cleanups);
     bool releases = core->settings->release_on_close;
     for (size_t i = 0; i < held; i++)
-        cleanups[i] = (struct cleanup){tickets[i]->acquire_id, 0, NULL, tickets[i]};
+        cleanups[i] = (struct cleanup){tickets[i]->acquire_id, 0, nullptr, tickets[i]};
     fail_confirming(core, tickets, held, &error);
     tk_mark_all_lost(core, TICKETING_LOST_CLOSED, releases);
     count = held + fail_requests(core, cleanups + held, &error);
     qsort(cleanups, count, sizeof *cleanups, by_acquire);
     for (size_t i = 0; i < count; i++) {
         if (releases && cleanups[i].ticket)
-            tk_release(cleanups[i].ticket, NULL, now_ns);
+            tk_release(cleanups[i].ticket, nullptr, now_ns);
         else if (releases)
             send_cancel(core, cleanups[i].acquire_id, cleanups[i].lease_ms, cleanups[i].keys, now_ns);
         tk_keys_unref(cleanups[i].keys);
@@ -260,7 +260,7 @@ static void abort_for_close(struct tk_core *core, int64_t now_ns)
 void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns)
 {
     if (core->close_reason[0] && !core->is_closing) {
-        tk_call_complete(core, call, NULL, NULL);
+        tk_call_complete(core, call, nullptr, nullptr);
         return;
     }
     tk_list_append(&core->closing, &call->node);
@@ -315,7 +315,7 @@ void tk_shut_down(struct tk_core *core, const char *close_reason, ticketing_lost
     tk_alarm_clear(&core->deadlines, &core->close_alarm);
     core->is_closing = false;
     core->is_closed = true;
-    tk_calls_complete(core, &core->closing, NULL);
+    tk_calls_complete(core, &core->closing, nullptr);
 }
 
 /* Fails all pending requests with `error`. They will not be resent. */
@@ -331,7 +331,7 @@ void tk_fail_pending(struct tk_core *core, const ticketing_error *error, int64_t
         else if (request->op == TICKETING_OP_EXTEND && request->ticket)
             tk_extend_on_failed(request, error, now_ns);
         else
-            tk_settle(core, request, NULL, error);
+            tk_settle(core, request, nullptr, error);
         tk_request_free(core, request);
     }
 }

@@ -20,7 +20,7 @@ void tk_find_expiry_cause(struct tk_ticket *ticket, int64_t now_ns)
     bool was_offline = ticket->core->failed_rounds != ticket->failed_rounds_before;
     if (ticket->is_inherited)
         ticket->cause = TK_CAUSE_FORK;
-    else if (!ticket->auto_extend && ticket->extending == NULL)
+    else if (!ticket->auto_extend && ticket->extending == nullptr)
         ticket->cause = TK_CAUSE_RENEWAL_OFF;
     else if (ticket->auto_extend && is_late && !was_offline)
         ticket->cause = TK_CAUSE_STALLED;

@@ -37,7 +37,7 @@ void tk_extend(struct tk_ticket *ticket, uint32_t lease_ms, struct tk_call *call
 {
     ticketing_error error = check_held(ticket, now_ns);
     if (error.status != TICKETING_OK) {
-        tk_call_complete(ticket->core, call, NULL, &error);
+        tk_call_complete(ticket->core, call, nullptr, &error);
         return;
     }
     struct tk_request *request = new_extend(ticket, lease_ms, call, now_ns);
@@ -49,7 +49,7 @@ void tk_extend(struct tk_ticket *ticket, uint32_t lease_ms, struct tk_call *call
 
 void tk_send_extend(struct tk_ticket *ticket, uint32_t lease_ms, enum tk_purpose purpose, int64_t now_ns)
 {
-    struct tk_request *request = new_extend(ticket, lease_ms, NULL, now_ns);
+    struct tk_request *request = new_extend(ticket, lease_ms, nullptr, now_ns);
     request->purpose = purpose;
     issue_extend(ticket, request, now_ns);
 }
@@ -69,7 +69,7 @@ void tk_send_auto_extend(struct tk_ticket *ticket, int64_t now_ns)
 static void send_next_deferred(struct tk_ticket *ticket, int64_t now_ns)
 {
     struct tk_core *core = ticket->core;
-    while (ticket->extending == NULL && !tk_list_is_empty(&ticket->deferred)) {
+    while (ticket->extending == nullptr && !tk_list_is_empty(&ticket->deferred)) {
         struct tk_request *request = TK_CONTAINER(ticket->deferred.next, struct tk_request, node);
         ticketing_error error = check_held(ticket, now_ns);
         if (tk_list_is_empty(&ticket->deferred))
@@ -77,7 +77,7 @@ static void send_next_deferred(struct tk_ticket *ticket, int64_t now_ns)
         if (error.status == TICKETING_OK) {
             issue_extend(ticket, request, now_ns);
         } else {
-            tk_settle(core, request, NULL, &error);
+            tk_settle(core, request, nullptr, &error);
             tk_request_free(core, request);
         }
     }
@@ -90,20 +90,20 @@ void tk_on_extended(struct tk_request *request, uint32_t lease_ms, int64_t now_n
     struct tk_ticket *ticket = request->ticket;
     struct tk_core *core = ticket->core;
     if (ticket->extending == request)
-        ticket->extending = NULL;
+        ticket->extending = nullptr;
     if (request->is_settled) {
         send_next_deferred(ticket, now_ns);
         return;
     }
     if (ticket->state == TK_CONFIRMING) {
         tk_update_expiry(ticket, request->queued_ns, lease_ms);
-        tk_settle(core, request, NULL, NULL);
+        tk_settle(core, request, nullptr, nullptr);
         tk_ticket_deliver(ticket, now_ns);
         return;
     }
     if (tk_mark_lost_if_expired(ticket, now_ns)) {
         ticketing_error error = tk_lost_error(ticket);
-        tk_settle(core, request, NULL, &error);
+        tk_settle(core, request, nullptr, &error);
         return;
     }
     if (ticket->state == TK_HELD) {
@@ -114,7 +114,7 @@ void tk_on_extended(struct tk_request *request, uint32_t lease_ms, int64_t now_n
                                     .duration_ms = tk_later(0, ticket->expires_ns - now_ns) / TK_NS_PER_MS},
                   ticket->keys);
     }
-    tk_settle(core, request, NULL, NULL);
+    tk_settle(core, request, nullptr, nullptr);
     send_next_deferred(ticket, now_ns);
 }
 
@@ -125,7 +125,7 @@ void tk_extend_on_not_held(struct tk_request *request, int64_t now_ns)
 {
     struct tk_ticket *ticket = request->ticket;
     if (ticket->extending == request)
-        ticket->extending = NULL;
+        ticket->extending = nullptr;
     if (request->is_settled) {
         send_next_deferred(ticket, now_ns);
         return;
@@ -137,7 +137,7 @@ void tk_extend_on_not_held(struct tk_request *request, int64_t now_ns)
     ticketing_error error = ticket->state == TK_LOST ? tk_lost_error(ticket)
                                                      : tk_error(TICKETING_NOT_HELD, "the ticket for %s was released",
                                                                 tk_quote(ticket->keys).text);
-    tk_settle(ticket->core, request, NULL, &error);
+    tk_settle(ticket->core, request, nullptr, &error);
 }
 
 /*
@@ -148,9 +148,9 @@ void tk_extend_on_failed(struct tk_request *request, const ticketing_error *erro
 {
     struct tk_ticket *ticket = request->ticket;
     bool is_needed = ticket->auto_extend || request->purpose != TK_FOR_CALLER;
-    tk_settle(ticket->core, request, NULL, error);
+    tk_settle(ticket->core, request, nullptr, error);
     if (ticket->extending == request) {
-        ticket->extending = NULL;
+        ticket->extending = nullptr;
         if (is_needed && (ticket->state == TK_HELD || ticket->state == TK_CONFIRMING))
             ticket->extend_ns = now_ns + TICKETING_CLIENT_EXTEND_RETRY_MS * TK_NS_PER_MS;
     }

@@ -32,14 +32,14 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
                    ? "no greeting from a ticketing server (it speaks TLS: use ticketings://)"
                    : "no greeting from a ticketing server";
     if (link->greeting_size < sizeof link->greeting)
-        return NULL;
+        return nullptr;
     const uint8_t *versions = link->greeting + TICKETING_GREETING_MAGIC_BYTES;
     if (versions[0] > TICKETING_PROTOCOL_VERSION || versions[1] < TICKETING_PROTOCOL_VERSION) {
         ticketing_error error =
             tk_error(TICKETING_PROTOCOL, "no common version: the server speaks %d to %d, this client %d", versions[0],
                      versions[1], TICKETING_PROTOCOL_VERSION);
         tk_link_close_with_error(link, &error, now_ns, event);
-        return NULL;
+        return nullptr;
     }
     uint8_t mode = link->greeting[TK_GREETING_MODE];
     if (mode != TICKETING_MODE_STANDALONE && mode != TICKETING_MODE_CLUSTER)
@@ -63,7 +63,7 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
     link->state = TK_LINK_HELLO_SENT;
     tk_alarm_set(link->deadlines, &link->alarm, TK_OWNER_LINK,
                  now_ns + TICKETING_CLIENT_HANDSHAKE_TIMEOUT_MS * TK_NS_PER_MS);
-    return NULL;
+    return nullptr;
 }
 
 void tk_describe_error(const struct tk_reply *error, char *text, size_t size)
@@ -121,7 +121,7 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
         error = tk_error(TICKETING_AUTH, "the server belongs to another cluster: its fingerprint differs");
     if (error.status != TICKETING_OK) {
         tk_link_close_with_error(link, &error, now_ns, event);
-        return NULL;
+        return nullptr;
     }
     if (!parse_leader(welcome, &leader))
         return "the named leader is not host:port";
@@ -131,7 +131,7 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
     memcpy(link->welcome.fingerprint, welcome->fingerprint, TICKETING_FINGERPRINT_BYTES);
     if (link->suspect) {
         tk_scout_on_welcome(link, now_ns, event);
-        return NULL;
+        return nullptr;
     }
     link->rounds.is_welcomed = true;
     if (welcome->code == TICKETING_ROLE_STANDALONE && settings->target.count > 1) {
@@ -139,13 +139,13 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
                          "it is a single server, but the URL has several endpoints; single servers don't exclude each"
                          " other's holders, so list only one, or the nodes of one cluster");
         tk_link_close_with_error(link, &error, now_ns, event);
-        return NULL;
+        return nullptr;
     }
     if (!tk_service_admits(&link->service, welcome->fingerprint, welcome->code, now_ns)) {
         link->names->is_trusted = false; /* Only fresh addresses may move the client. */
         error = tk_error(TICKETING_CONNECTION, "it belongs to another service than this client's");
         tk_link_close_with_error(link, &error, now_ns, event);
-        return NULL;
+        return nullptr;
     }
     switch (welcome->code) {
     case TICKETING_ROLE_FOLLOWER:
@@ -153,17 +153,17 @@ static const char *on_welcome(struct tk_link *link, const struct tk_reply *welco
         link->rounds.met_follower = true;
         error = tk_error(TICKETING_CONNECTION, "a follower whose leader is %s", tk_format_endpoint(&leader).text);
         tk_link_close_with_error(link, &error, now_ns, event);
-        return NULL;
+        return nullptr;
     case TICKETING_ROLE_UNKNOWN:
         link->state = TK_LINK_LEADERLESS;
         tk_alarm_set(link->deadlines, &link->alarm, TK_OWNER_LINK,
                      now_ns + TICKETING_CLIENT_NO_LEADER_WAIT_MS * TK_NS_PER_MS);
-        return NULL;
+        return nullptr;
     }
     if (leader.host[0])
         tk_rounds_leader_named(&link->rounds, &leader, &link->endpoint);
     become_ready(link, welcome->keepalive_s, now_ns, event);
-    return NULL;
+    return nullptr;
 }
 
 static const char *read_error(struct tk_link *link, const struct tk_reply *reply, int64_t now_ns,
@@ -183,7 +183,7 @@ static const char *read_error(struct tk_link *link, const struct tk_reply *reply
             event->kind = TK_LINK_EVENT_REFUSED;
             event->reply = *reply;
         }
-        return NULL;
+        return nullptr;
     }
     ticketing_status status = tk_wire_error_status(reply->code);
     if (status != TICKETING_AUTH && status != TICKETING_PROTOCOL)
@@ -197,7 +197,7 @@ static const char *read_error(struct tk_link *link, const struct tk_reply *reply
         error = tk_error(
             status, "%s (no secret is set: use the option secret, TICKETING_SECRET or TICKETING_SECRET_FILE)", text);
     tk_link_close_with_error(link, &error, now_ns, event);
-    return NULL;
+    return nullptr;
 }
 
 static const char *on_redirect(struct tk_link *link, const struct tk_reply *reply, int64_t now_ns,
@@ -213,7 +213,7 @@ static const char *on_redirect(struct tk_link *link, const struct tk_reply *repl
     ticketing_error error = tk_error(TICKETING_CONNECTION, "the server redirects clients %s%s",
                                      leader.host[0] ? "to " : "elsewhere", tk_format_endpoint(&leader).text);
     tk_link_close_with_error(link, &error, now_ns, event);
-    return NULL;
+    return nullptr;
 }
 
 /* Handles connection-level replies, and passes all others to the core through `event`. */
@@ -235,7 +235,7 @@ const char *tk_link_read_reply(struct tk_link *link, const struct tk_reply *repl
                 return "a reply to a ping that was not sent";
             link->silence.pinged_ns = TK_NEVER;
             tk_link_set_silence_alarm(link); /* The next ping may be due before the old deadline. */
-            return NULL;
+            return nullptr;
         }
         break;
     }
@@ -243,5 +243,5 @@ const char *tk_link_read_reply(struct tk_link *link, const struct tk_reply *repl
         return "a reply before the welcome";
     event->kind = TK_LINK_EVENT_REPLY;
     event->reply = *reply;
-    return NULL;
+    return nullptr;
 }

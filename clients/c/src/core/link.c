@@ -65,7 +65,7 @@ static void begin_attempt(struct tk_link *link, bool falls_back, int64_t now_ns)
     bool is_name = link->endpoint.port != 0 && link->ip.any.sa_family == AF_UNSPEC;
     link->serial++;
     link->state = is_name ? TK_LINK_RESOLVING : TK_LINK_CONNECTING;
-    link->awaited = NULL;
+    link->awaited = nullptr;
     link->has_replied = false;
     link->falls_back = falls_back;
     link->alarm.stalls = 0;
@@ -130,7 +130,7 @@ static void use_late_answer(struct tk_link *link, const struct tk_name *name, ui
     } else if (link->state == TK_LINK_BACKING_OFF) {
         link->rounds.extra = 0;
         tk_rounds_begin(&link->rounds);
-    } else if (awaits(link, NULL)) { /* The driver has not begun this attempt's look-up, which may be as slow. */
+    } else if (awaits(link, nullptr)) { /* The driver has not begun this attempt's look-up, which may be as slow. */
         tk_rounds_put_back(&link->rounds);
     } else {
         tk_rounds_resolved(&link->rounds, &endpoint, &name->answer);
@@ -339,7 +339,7 @@ static int next_frame(struct tk_link *link, const uint8_t **frame, char *why, si
 /* Reads frames until there is something to report to the core or no complete frames remain. */
 void tk_link_next_event(struct tk_link *link, int64_t now_ns, struct tk_link_event *event)
 {
-    const uint8_t *frame = NULL;
+    const uint8_t *frame = nullptr;
     char why[100];
     event->kind = TK_LINK_EVENT_NONE;
     while (tk_link_is_active(link) && link->input_size + link->frame_size > 0) {

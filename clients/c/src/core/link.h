@@ -231,7 +231,7 @@ void tk_link_start(struct tk_link *link, int64_t now_ns);
 void tk_link_reconnect_now(struct tk_link *link, int64_t now_ns);
 /* Starts the look-up that the attempt needs, unless it is running, and limits the wait for it. */
 void tk_link_resolving(struct tk_link *link, int64_t now_ns);
-/* Handles the end of any look-up. If it failed, `found` is NULL, and `error` says why. */
+/* Handles the end of any look-up. If it failed, `found` is nullptr, and `error` says why. */
 void tk_link_resolved(struct tk_link *link, struct tk_name *name, const struct tk_addresses *found,
                       const ticketing_error *error, int64_t now_ns, struct tk_link_event *event);
 /* Goes on with the last answer for the attempt's host name, which may be empty. */

@@ -8,7 +8,7 @@ struct tk_name *tk_names_get(struct tk_names *names, const char *host)
     struct tk_name **place = &names->first;
     while (*place && strcmp((*place)->host, host) != 0)
         place = &(*place)->next;
-    if (*place == NULL) {
+    if (*place == nullptr) {
         *place = tk_allocate(sizeof **place);
         snprintf((*place)->host, sizeof(*place)->host, "%s", host);
         (*place)->began_ns = TK_NEVER;
@@ -62,7 +62,7 @@ uint16_t tk_names_ended(struct tk_names *names, struct tk_name *name, const stru
     names->was_slow |= now_ns - name->began_ns > TICKETING_CLIENT_REFRESH_FIRST_MS * TK_NS_PER_MS;
     if (found)
         name->answer = *found;
-    name->is_fresh = found != NULL;
+    name->is_fresh = found != nullptr;
     name->began_ns = TK_NEVER;
     name->skipped_port = 0;
     name->has_ended = true;

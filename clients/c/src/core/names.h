@@ -34,10 +34,10 @@ void tk_names_free(struct tk_names *names);
 
 /* Starts a look-up unless one is running, and returns until when to wait for it. */
 int64_t tk_names_look_up(struct tk_names *names, struct tk_name *name, int64_t now_ns);
-/* Returns a name whose look-up has started, or NULL. Each look-up is returned once. */
+/* Returns a name whose look-up has started, or nullptr. Each look-up is returned once. */
 struct tk_name *tk_names_take(struct tk_names *names);
 /*
- * Records the end of a look-up, however late. `found` is NULL if it failed. If an attempt skipped the
+ * Records the end of a look-up, however late. `found` is nullptr if it failed. If an attempt skipped the
  * look-up, and it has a new address, returns that attempt's port, and otherwise 0.
  */
 uint16_t tk_names_ended(struct tk_names *names, struct tk_name *name, const struct tk_addresses *found, int64_t now_ns);

@@ -23,8 +23,8 @@ void tk_opening_failed(struct tk_core *core, const ticketing_error *error, int64
     core->round_failure = *error;
     if (error->status != TICKETING_AUTH && !is_late)
         return;
-    tk_call_complete(core, core->opening, NULL, error);
-    core->opening = NULL;
+    tk_call_complete(core, core->opening, nullptr, error);
+    core->opening = nullptr;
     tk_shut_down(core, "the client could not be opened", TICKETING_LOST_CLOSED, now_ns);
 }
 
@@ -39,6 +39,6 @@ void tk_abandon_opening(struct tk_core *core, const ticketing_error *error)
         ticketing_error failure = core->round_has_failed ? core->round_failure : tk_rounds_result(rounds);
         tk_log(core, TICKETING_LOG_WARNING, "connecting was cancelled: %s", failure.text);
     }
-    tk_call_complete(core, core->opening, NULL, error);
-    core->opening = NULL;
+    tk_call_complete(core, core->opening, nullptr, error);
+    core->opening = nullptr;
 }

@@ -23,7 +23,7 @@ static size_t write_request(struct tk_core *core, struct tk_request *request, ui
         .acquire_id = request->acquire_id,
         .wait_ms = request->wait_ms,
         .lease_ms = request->lease_ms,
-        .keys = request->keys ? request->keys->sent : NULL,
+        .keys = request->keys ? request->keys->sent : nullptr,
         .key_count = request->keys ? request->keys->count : 0,
         .limit = request->limit,
     };

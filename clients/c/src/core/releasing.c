@@ -24,7 +24,7 @@ static void send_release(struct tk_ticket *ticket, int64_t now_ns)
         if (!tk_list_is_empty(&ticket->deferred))
             fail_deferred(ticket);
     }
-    struct tk_request *request = tk_request_new(TICKETING_OP_RELEASE, NULL, now_ns);
+    struct tk_request *request = tk_request_new(TICKETING_OP_RELEASE, nullptr, now_ns);
     request->ticket = tk_ticket_ref(ticket);
     request->keys = tk_keys_ref(ticket->keys);
     request->lease_ms = ticket->lease_ms;
@@ -57,7 +57,7 @@ void tk_release(struct tk_ticket *ticket, struct tk_call *call, int64_t now_ns)
             send_release(ticket, now_ns);
         return;
     }
-    tk_call_complete(core, call, NULL, error.status ? &error : NULL);
+    tk_call_complete(core, call, nullptr, error.status ? &error : nullptr);
 }
 
 /*
@@ -70,7 +70,7 @@ void tk_on_release_reply(struct tk_request *request, bool released, int64_t now_
     if (request->is_settled)
         return;
     if (released || request->send_count > 1) {
-        tk_complete_release(request, NULL, now_ns);
+        tk_complete_release(request, nullptr, now_ns);
         return;
     }
     if (ticket->reason == TICKETING_LOST_NO_REASON)
@@ -88,15 +88,15 @@ void tk_complete_release(struct tk_request *request, const ticketing_error *erro
 {
     struct tk_ticket *ticket = request->ticket;
     struct tk_core *core = ticket->core;
-    tk_settle(core, request, NULL, NULL);
+    tk_settle(core, request, nullptr, nullptr);
     ticket->release_completed = true;
-    if (ticket->release_error == NULL && error) {
+    if (ticket->release_error == nullptr && error) {
         ticket->release_error = tk_allocate(sizeof *ticket->release_error);
         *ticket->release_error = *error;
     }
     if (ticket->state == TK_RELEASING) {
         ticket->state = TK_RELEASED;
-        if (ticket->release_error == NULL)
+        if (ticket->release_error == nullptr)
             tk_notify(core,
                       (ticketing_event){.kind = TICKETING_EVENT_RELEASED,
                                         .token = ticket->entry.key,

@@ -44,7 +44,7 @@ void tk_request_free(struct tk_core *core, struct tk_request *request)
     remove_pending(core, request);
     tk_alarm_clear(&core->deadlines, &request->alarm);
     if (request->call)
-        request->call->request = NULL;
+        request->call->request = nullptr;
     tk_keys_unref(request->keys);
     free(request);
     if (ticket)
@@ -79,8 +79,8 @@ void tk_drop_abandoned(struct tk_core *core)
 struct tk_request *tk_find_pending(struct tk_core *core, uint64_t id, const char *ops)
 {
     struct tk_entry *entry = tk_table_find(&core->requests, id);
-    struct tk_request *request = entry ? TK_CONTAINER(entry, struct tk_request, entry) : NULL;
-    return request && request->sent_serial == core->link.serial && strchr(ops, request->op) ? request : NULL;
+    struct tk_request *request = entry ? TK_CONTAINER(entry, struct tk_request, entry) : nullptr;
+    return request && request->sent_serial == core->link.serial && strchr(ops, request->op) ? request : nullptr;
 }
 
 struct tk_request *tk_take_pending(struct tk_core *core, uint64_t id, const char *ops)
@@ -104,7 +104,7 @@ void tk_settle(struct tk_core *core, struct tk_request *request, struct tk_ticke
         tk_long_wait_ended(core, request);
     tk_alarm_clear(&core->deadlines, &request->alarm);
     tk_call_complete(core, request->call, ticket, error);
-    request->call = NULL;
+    request->call = nullptr;
 }
 
 /*

@@ -150,7 +150,7 @@ void tk_on_adopted(struct tk_core *core, struct tk_request *request, uint32_t le
     if (known && is_held(TK_CONTAINER(known, struct tk_ticket, entry))) {
         ticketing_error error =
             tk_error(TICKETING_NOT_HELD, "this client already holds token %llu", (unsigned long long)request->token);
-        tk_settle(core, request, NULL, &error);
+        tk_settle(core, request, nullptr, &error);
         tk_request_free(core, request);
         return;
     }
@@ -167,13 +167,13 @@ void tk_ticket_deliver(struct tk_ticket *ticket, int64_t now_ns)
 {
     struct tk_core *core = ticket->core;
     struct tk_request *request = ticket->acquire;
-    ticket->acquire = NULL;
+    ticket->acquire = nullptr;
     if (now_ns >= ticket->expires_ns) {
         ticket->reason = TICKETING_LOST_EXPIRED;
         ticket->cause = TK_CAUSE_LATE_GRANT;
         tk_ticket_remove(ticket, TK_LOST);
         ticketing_error error = tk_lost_error(ticket);
-        tk_settle(core, request, NULL, &error);
+        tk_settle(core, request, nullptr, &error);
     } else {
         ticket->state = TK_HELD;
         core->renewed_tickets += ticket->auto_extend;
@@ -184,7 +184,7 @@ void tk_ticket_deliver(struct tk_ticket *ticket, int64_t now_ns)
                                     .token = ticket->entry.key,
                                     .duration_ms = (now_ns - request->called_ns) / TK_NS_PER_MS},
                   ticket->keys);
-        tk_settle(core, request, ticket, NULL);
+        tk_settle(core, request, ticket, nullptr);
     }
     tk_request_free(core, request);
 }
@@ -194,7 +194,7 @@ void tk_ticket_deliver(struct tk_ticket *ticket, int64_t now_ns)
 void tk_ticket_schedule_deadline(struct tk_ticket *ticket)
 {
     int64_t due_ns = ticket->state == TK_HELD ? ticket->expires_ns : TK_NEVER;
-    if (ticket->extending == NULL)
+    if (ticket->extending == nullptr)
         due_ns = tk_earlier(due_ns, ticket->extend_ns);
     if (ticket->alarm.place == 0 || ticket->alarm.due_ns != due_ns)
         tk_alarm_set(&ticket->core->deadlines, &ticket->alarm, TK_OWNER_TICKET, due_ns);
@@ -205,7 +205,7 @@ void tk_ticket_on_deadline(struct tk_ticket *ticket, int64_t now_ns)
 {
     tk_ticket_ref(ticket);
     if (!tk_mark_lost_if_expired(ticket, now_ns)) {
-        if (now_ns >= ticket->extend_ns && ticket->extending == NULL)
+        if (now_ns >= ticket->extend_ns && ticket->extending == nullptr)
             tk_send_auto_extend(ticket, now_ns);
         tk_ticket_schedule_deadline(ticket);
     }
@@ -241,7 +241,7 @@ void tk_revalidate_tickets(struct tk_core *core, int64_t now_ns)
     size_t count;
     struct tk_ticket **tickets = tk_tickets_in_order(core, &count);
     for (size_t i = 0; i < count; i++) {
-        if (!tk_mark_lost_if_expired(tickets[i], now_ns) && tickets[i]->extending == NULL) {
+        if (!tk_mark_lost_if_expired(tickets[i], now_ns) && tickets[i]->extending == nullptr) {
             tk_send_auto_extend(tickets[i], now_ns);
             tk_ticket_schedule_deadline(tickets[i]);
         }
@@ -255,7 +255,7 @@ void tk_revalidate_tickets(struct tk_core *core, int64_t now_ns)
 void tk_on_dropped(struct tk_core *core, uint64_t token, ticketing_lost_reason reason, int64_t now_ns)
 {
     struct tk_entry *entry = tk_table_find(&core->tickets, token);
-    if (entry == NULL)
+    if (entry == nullptr)
         return;
     struct tk_ticket *ticket = tk_ticket_ref(TK_CONTAINER(entry, struct tk_ticket, entry));
     ticket->is_gone_on_server = true;
@@ -275,7 +275,7 @@ void tk_mark_lost(struct tk_ticket *ticket, ticketing_lost_reason reason)
     struct tk_request *acquire = ticket->acquire;
     ticket->reason = reason;
     ticketing_error error = tk_lost_error(ticket);
-    if (acquire == NULL) {
+    if (acquire == nullptr) {
         if (reason != TICKETING_LOST_CLOSED) /* The program closed the client, so it needs no warning. */
             tk_log(core, TICKETING_LOG_WARNING, "%s", error.text);
         tk_notify(core, (ticketing_event){.kind = TICKETING_EVENT_LOST, .token = ticket->entry.key, .reason = reason},
@@ -284,8 +284,8 @@ void tk_mark_lost(struct tk_ticket *ticket, ticketing_lost_reason reason)
     tk_ticket_remove(ticket, TK_LOST);
     tk_fail_extends(ticket, &error);
     if (acquire) {
-        ticket->acquire = NULL;
-        tk_settle(core, acquire, NULL, &error);
+        ticket->acquire = nullptr;
+        tk_settle(core, acquire, nullptr, &error);
         tk_request_free(core, acquire);
     }
 }
@@ -295,9 +295,9 @@ void tk_fail_extends(struct tk_ticket *ticket, const ticketing_error *error)
 {
     struct tk_core *core = ticket->core;
     struct tk_request *extending = ticket->extending;
-    ticket->extending = NULL;
+    ticket->extending = nullptr;
     if (extending) {
-        tk_settle(core, extending, NULL, error);
+        tk_settle(core, extending, nullptr, error);
         tk_withdraw(core, extending);
     }
     tk_fail_deferred(ticket, error);
@@ -309,7 +309,7 @@ void tk_fail_deferred(struct tk_ticket *ticket, const ticketing_error *error)
     struct tk_core *core = ticket->core;
     while (!tk_list_is_empty(&ticket->deferred)) {
         struct tk_request *request = TK_CONTAINER(ticket->deferred.next, struct tk_request, node);
-        tk_settle(core, request, NULL, error);
+        tk_settle(core, request, nullptr, error);
         tk_request_free(core, request);
     }
 }
@@ -319,7 +319,7 @@ static void complete_loss_calls(struct tk_ticket *ticket)
 {
     static const ticketing_error not_held = {.status = TICKETING_NOT_HELD,
                                              .text = "the ticket was released or handed over"};
-    tk_calls_complete(ticket->core, &ticket->loss_calls, ticket->state == TK_LOST ? NULL : &not_held);
+    tk_calls_complete(ticket->core, &ticket->loss_calls, ticket->state == TK_LOST ? nullptr : &not_held);
 }
 
 /*

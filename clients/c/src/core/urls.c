@@ -101,7 +101,7 @@ bool tk_parse_address(const char *text, size_t size, uint16_t default_port, stru
         host = text + 1;
         host_end = memchr(text, ']', size);
     }
-    if (host_end == NULL)
+    if (host_end == nullptr)
         host_end = end;
     size_t host_size = (size_t)(host_end - host);
     if (host_size >= sizeof endpoint->host || (is_v6 && host_end == end))
@@ -199,7 +199,7 @@ static ticketing_status parse_addresses(const char *rest, struct tk_target *targ
         size_t size = strcspn(rest, ",");
         if (add_address(rest, size, number, target, error) != TICKETING_OK) {
             free(target->endpoints);
-            target->endpoints = NULL;
+            target->endpoints = nullptr;
             return TICKETING_INVALID_ARGUMENT;
         }
         if (rest[size] == '\0')

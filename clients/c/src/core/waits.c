@@ -31,7 +31,7 @@ static uint64_t hash_of(const ticketing_key *key)
 static struct tk_held_key *first_holder(const struct tk_waits *waits, uint64_t hash)
 {
     struct tk_entry *entry = tk_table_find(&waits->held, hash);
-    return entry ? TK_CONTAINER(entry, struct tk_held_key, entry) : NULL;
+    return entry ? TK_CONTAINER(entry, struct tk_held_key, entry) : nullptr;
 }
 
 static void index_held_keys(struct tk_core *core, int64_t now_ns)
@@ -72,7 +72,7 @@ static bool holds_a_key_of(struct tk_core *core, const struct tk_request *reques
         for (struct tk_held_key *key = first_holder(&core->waits, hash_of(&request->keys->sent[i])); key;
              key = key->other) {
             struct tk_entry *entry = tk_table_find(&core->tickets, key->token);
-            const struct tk_ticket *ticket = entry ? TK_CONTAINER(entry, struct tk_ticket, entry) : NULL;
+            const struct tk_ticket *ticket = entry ? TK_CONTAINER(entry, struct tk_ticket, entry) : nullptr;
             if (ticket && ticket->state == TK_HELD && ticket->granted_ns <= request->called_ns)
                 return true;
         }
@@ -100,7 +100,7 @@ void tk_long_wait_ended(struct tk_core *core, struct tk_request *request)
         tk_table_remove(&core->waits.backlogs, &request->backlog->entry);
         free(request->backlog);
     }
-    request->backlog = NULL;
+    request->backlog = nullptr;
 }
 
 void tk_waits_free(struct tk_waits *waits)

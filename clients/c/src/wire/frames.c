@@ -112,7 +112,7 @@ const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection 
         memcpy(holder->name, label, last ? (size_t)(last - holder->label) : size);
         at += FIXED_BYTES + size;
     }
-    return NULL;
+    return nullptr;
 }
 
 const char *tk_reply_fault(const struct tk_reply *reply)
@@ -123,17 +123,17 @@ const char *tk_reply_fault(const struct tk_reply *reply)
             return "an unknown role";
         if (reply->keepalive_s < TICKETING_KEEPALIVE_S_MIN || reply->keepalive_s > TICKETING_KEEPALIVE_S_MAX)
             return "a keepalive_s out of bounds";
-        return NULL;
+        return nullptr;
     case TICKETING_REPLY_DROPPED:
         return reply->code < TICKETING_DROP_LEASE_OVER || reply->code > TICKETING_DROP_OTHER_CLIENT
                    ? "an unknown drop reason"
-                   : NULL;
+                   : nullptr;
     case TICKETING_REPLY_ERROR:
-        return tk_wire_error_name(reply->code) ? NULL : "an unknown error code";
+        return tk_wire_error_name(reply->code) ? nullptr : "an unknown error code";
     case TICKETING_REPLY_HOLDERS:
         return tk_parse_holders(reply, &(ticketing_inspection){0});
     }
-    return NULL;
+    return nullptr;
 }
 
 size_t tk_request_frame(const struct tk_request_fields *request, uint8_t *frame)

@@ -134,7 +134,7 @@ void tk_sha256(const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
 {
 #ifdef TICKETING_WITH_OPENSSL
     if (!tk_may_openssl_shut_down()) {
-        EVP_Digest(data, size, digest, NULL, EVP_sha256(), NULL);
+        EVP_Digest(data, size, digest, nullptr, EVP_sha256(), nullptr);
         return;
     }
 #endif
@@ -145,8 +145,8 @@ void tk_hmac_sha256(const void *key, size_t key_size, const void *data, size_t s
 {
 #ifdef TICKETING_WITH_OPENSSL
     if (!tk_may_openssl_shut_down()) {
-        /* OpenSSL treats a NULL key as "reuse the previous key", so an empty key must be an empty string. */
-        HMAC(EVP_sha256(), key_size ? key : "", (int)key_size, data, size, digest, NULL);
+        /* OpenSSL treats a null key as "reuse the previous key", so an empty key must be an empty string. */
+        HMAC(EVP_sha256(), key_size ? key : "", (int)key_size, data, size, digest, nullptr);
         return;
     }
 #endif

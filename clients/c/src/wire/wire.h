@@ -65,9 +65,9 @@ struct tk_hello {
 int tk_frame_size(const uint8_t *data, size_t size, char *why, size_t why_size);
 /* Parses a frame whose size has already been validated. */
 struct tk_reply tk_parse_reply(const uint8_t *frame);
-/* Validates a reply's fields. Returns an error message, or NULL if the reply is valid. */
+/* Validates a reply's fields. Returns an error message, or nullptr if the reply is valid. */
 const char *tk_reply_fault(const struct tk_reply *reply);
-/* Reads a holders frame. Returns an error message, or NULL if the frame is valid. */
+/* Reads a holders frame. Returns an error message, or nullptr if the frame is valid. */
 const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection *inspection);
 
 /*
