@@ -13,7 +13,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { HANDSHAKE_TIMEOUT_S = 5, LEADER_TIMEOUT_S = 20, RETRY_US = 50000, IN_BYTES = 1 << 17, PINGS_MAX = 4 };
+constexpr int HANDSHAKE_TIMEOUT_S = 5;
+constexpr int LEADER_TIMEOUT_S = 20;
+constexpr int RETRY_US = 50000;
+constexpr int IN_BYTES = 1 << 17;
+constexpr int PINGS_MAX = 4;
 
 static void *allocate(size_t count, size_t bytes)
 {

@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { ADDRESS_BYTES_MAX = 260 };
+constexpr int ADDRESS_BYTES_MAX = 260;
 
 /*
  * A slot holds the state of one simulated caller. Each slot has at most one request in flight, so

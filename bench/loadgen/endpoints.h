@@ -4,7 +4,9 @@
 
 #include <stdbool.h>
 
-enum { HOST_BYTES_MAX = 255, PORT_BYTES_MAX = 5, ENDPOINTS_MAX = 5 };
+constexpr int HOST_BYTES_MAX = 255;
+constexpr int PORT_BYTES_MAX = 5;
+constexpr int ENDPOINTS_MAX = 5;
 
 struct endpoint {
     char host[HOST_BYTES_MAX + 1];

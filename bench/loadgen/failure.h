@@ -2,7 +2,9 @@
 #ifndef FAILURE_H
 #define FAILURE_H
 
-enum { EXIT_CONNECTION = 1, EXIT_USAGE = 2, EXIT_WRONG_REPLY = 3 };
+constexpr int EXIT_CONNECTION = 1;
+constexpr int EXIT_USAGE = 2;
+constexpr int EXIT_WRONG_REPLY = 3;
 
 #define PRINTF_LIKE __attribute__((noreturn, cold, format(printf, 1, 2)))
 

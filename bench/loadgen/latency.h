@@ -7,7 +7,8 @@
 
 #include <stdint.h>
 
-enum { LATENCY_STEP_BITS = 6, LATENCY_BUCKETS = (64 - LATENCY_STEP_BITS + 1) << LATENCY_STEP_BITS };
+constexpr int LATENCY_STEP_BITS = 6;
+constexpr int LATENCY_BUCKETS = (64 - LATENCY_STEP_BITS + 1) << LATENCY_STEP_BITS;
 
 struct latency {
     uint64_t samples;

@@ -18,14 +18,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum {
-    GREETING_BYTES = 26,
-    BUFFER_BYTES = 1 << 17,
-    EVENTS_PER_TURN = 64,
-    HEADER_BYTES = 3,
-    GRANTED_BYTES = HEADER_BYTES + 20,
-    RELEASED_BYTES = HEADER_BYTES + 8,
-};
+constexpr int GREETING_BYTES = 26;
+constexpr int BUFFER_BYTES = 1 << 17;
+constexpr int EVENTS_PER_TURN = 64;
+constexpr int HEADER_BYTES = 3;
+constexpr int GRANTED_BYTES = HEADER_BYTES + 20;
+constexpr int RELEASED_BYTES = HEADER_BYTES + 8;
 
 static const uint8_t greeting[GREETING_BYTES] = "TICKET\4\4\0\377mirror of loads";
 

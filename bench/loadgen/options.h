@@ -9,7 +9,9 @@
 
 enum job { JOB_PAIRS, JOB_CONTENDED, JOB_HOLD };
 
-enum { KEY_BYTES_MAX = 128, KEY_BYTES_UNIQUE = 8, SERVERS_MAX = 8 };
+constexpr int KEY_BYTES_MAX = 128;
+constexpr int KEY_BYTES_UNIQUE = 8;
+constexpr int SERVERS_MAX = 8;
 
 struct options {
     const char *protocol;   /* "ticketing" or "redis" */

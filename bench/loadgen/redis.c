@@ -4,7 +4,9 @@
 
 #include <string.h>
 
-enum { VALUE_BYTES = 16, FIXED_BYTES_MAX = 160, ERROR_BYTES_MAX = 512 };
+constexpr int VALUE_BYTES = 16;
+constexpr int FIXED_BYTES_MAX = 160;
+constexpr int ERROR_BYTES_MAX = 512;
 
 /* Valkey unlocks with DELIFEQ key value, and Redis with DELEX key IFEQ value. */
 static bool is_valkey;

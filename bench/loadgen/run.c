@@ -9,10 +9,11 @@
 #include <sys/epoll.h>
 #include <time.h>
 
-enum { EVENTS_PER_TURN = 256, TICK_MS = 100 };
+constexpr int EVENTS_PER_TURN = 256;
+constexpr int TICK_MS = 100;
 
-static const uint64_t second_ns = 1000000000;
-static const uint64_t stalled_after_ns = 10000000000;
+constexpr uint64_t second_ns = 1'000'000'000;
+constexpr uint64_t stalled_after_ns = 10 * second_ns;
 
 static uint64_t clock_ns(clockid_t clock)
 {

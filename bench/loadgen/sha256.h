@@ -5,7 +5,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { SHA256_BYTES = 32, SHA256_BLOCK_BYTES = 64 };
+constexpr int SHA256_BYTES = 32;
+constexpr int SHA256_BLOCK_BYTES = 64;
 
 struct sha256 {
     uint32_t state[8];

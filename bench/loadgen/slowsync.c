@@ -24,7 +24,8 @@
 #define SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV (1UL << 5)
 #endif
 
-enum { CALLS_MAX = 256, SECOND_NS = 1000000000 };
+constexpr int CALLS_MAX = 256;
+constexpr int SECOND_NS = 1000000000;
 
 static int64_t now_ns(void)
 {

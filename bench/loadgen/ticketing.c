@@ -7,21 +7,19 @@
 #include <string.h>
 #include <sys/random.h>
 
-enum {
-    VERSION = 4, /* enough for exclusive locks, so older servers can be measured too */
-    WAIT_MS = 20000,
-    GREETING_BYTES = 26,
-    NONCE_BYTES = 16,
-    HEADER_BYTES = 3,
-    HELLO_FIXED_BYTES = 1 + 8 + 4 + NONCE_BYTES + SHA256_BYTES,
-    WELCOME_FIXED_BYTES = 1 + 2 + SHA256_BYTES + SHA256_BYTES,
-    LEADER_BYTES_MAX = ADDRESS_BYTES_MAX,
-    ERROR_BYTES_MAX = 9 + 128,
-    REQUEST_BYTES_MAX = HEADER_BYTES + 20 + KEY_BYTES_MAX,
-};
+constexpr int VERSION = 4; /* enough for exclusive locks, so older servers can be measured too */
+constexpr int WAIT_MS = 20000;
+constexpr int GREETING_BYTES = 26;
+constexpr int NONCE_BYTES = 16;
+constexpr int HEADER_BYTES = 3;
+constexpr int HELLO_FIXED_BYTES = 1 + 8 + 4 + NONCE_BYTES + SHA256_BYTES;
+constexpr int WELCOME_FIXED_BYTES = 1 + 2 + SHA256_BYTES + SHA256_BYTES;
+constexpr int LEADER_BYTES_MAX = ADDRESS_BYTES_MAX;
+constexpr int ERROR_BYTES_MAX = 9 + 128;
+constexpr int REQUEST_BYTES_MAX = HEADER_BYTES + 20 + KEY_BYTES_MAX;
 
 static const char label[] = "loadgen;loadgen/1";
-enum { LABEL_BYTES = sizeof label - 1 };
+constexpr int LABEL_BYTES = sizeof label - 1;
 
 static inline uint8_t *put_u16(uint8_t *out, uint16_t value)
 {

@@ -7,7 +7,8 @@
 #include <ticketing.h>
 #include <time.h>
 
-enum { CALLERS_MAX = 64, PAIRS_MAX = 1 << 23 };
+constexpr int CALLERS_MAX = 64;
+constexpr int PAIRS_MAX = 1 << 23;
 
 #define LEASE_MS "60000"
 

@@ -8,7 +8,8 @@
 #include <openssl/err.h>
 #include <stdio.h>
 
-enum { CHUNK_BYTES = 4096, MEBIBYTE = 1 << 20 };
+constexpr int CHUNK_BYTES = 4096;
+constexpr int MEBIBYTE = 1 << 20;
 
 struct pem {
     const char *what; /* what the file is for */

@@ -8,7 +8,9 @@
 #include <stdlib.h>
 #include <strings.h>
 
-enum { FILE_BYTES_MAX = TICKETING_SECRET_FILE_BYTES_MAX, NAME_BYTES_MAX = 32, LONG_BYTES = 16 };
+constexpr int FILE_BYTES_MAX = TICKETING_SECRET_FILE_BYTES_MAX;
+constexpr int NAME_BYTES_MAX = 32;
+constexpr int LONG_BYTES = 16;
 
 #define EXACT_HINT ". To use a secret exactly as it is written, write `NAME:exact SECRET`"
 

@@ -11,7 +11,7 @@
  * Wake up periodically to check the clock. If the machine is suspended, timers may pause while
  * leases keep running, so a long sleep could overshoot the end of a lease.
  */
-#define LONGEST_SLEEP_NS TK_NS_PER_S
+constexpr int64_t LONGEST_SLEEP_NS = TK_NS_PER_S;
 
 void tk_wake_next_pump(ticketing_client *client)
 {

@@ -299,7 +299,7 @@ static void the_reconnect_backoff_doubles_up_to_a_second(void)
 
 static void the_heap_pops_the_earliest_deadline_first(void)
 {
-    enum { COUNT = 500 };
+    constexpr int COUNT = 500;
     static struct tk_alarm alarms[COUNT];
     struct tk_deadlines deadlines = {0};
     unsigned drawn = 1;

@@ -11,7 +11,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 /* Answers an inspect with the input as its list of holders, which the fuzzer would rarely frame. */
 static void answer_inspect(struct rig *rig, uint64_t id, const uint8_t *data, size_t size)
 {
-    enum { FIXED_BYTES = 20 };
+    constexpr int FIXED_BYTES = 20;
     uint8_t frame[TK_REPLY_BYTES_MAX] = {TICKETING_REPLY_HOLDERS};
     const size_t room = sizeof frame - TICKETING_HEADER_BYTES - FIXED_BYTES;
     size = size < room ? size : room;

@@ -6,7 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define RANDOM UINT64_C(0xf0f0f0f0f0f0f0f0)
+constexpr uint64_t RANDOM = 0xf0f0f0f0f0f0f0f0;
 
 /* Connects a core to a leader whose greeting ends with `nonce`. */
 static void begin(struct rig *rig, bool is_random, uint64_t nonce)

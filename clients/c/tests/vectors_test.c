@@ -4,7 +4,8 @@
 
 #include <string.h>
 
-enum { LINE_BYTES = 8192, BYTES = 2200 };
+constexpr int LINE_BYTES = 8192;
+constexpr int BYTES = 2200;
 
 struct bytes {
     uint8_t data[BYTES];

@@ -1,8 +1,8 @@
 #include "core.h"
 
-#define CLOSE_TIMEOUT_NS (TICKETING_CLIENT_CLOSE_TIMEOUT_MS * TK_NS_PER_MS)
-#define CLOSE_TOTAL_NS (5 * CLOSE_TIMEOUT_NS)
-#define CLOSE_TICK_NS (50 * TK_NS_PER_MS)
+constexpr int64_t CLOSE_TIMEOUT_NS = TICKETING_CLIENT_CLOSE_TIMEOUT_MS * TK_NS_PER_MS;
+constexpr int64_t CLOSE_TOTAL_NS = 5 * CLOSE_TIMEOUT_NS;
+constexpr int64_t CLOSE_TICK_NS = 50 * TK_NS_PER_MS;
 
 struct tk_close_timer tk_close_timer_begin(int64_t now_ns)
 {

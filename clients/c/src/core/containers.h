@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define TK_NEVER INT64_MAX
+constexpr int64_t TK_NEVER = INT64_MAX;
 #define TK_CONTAINER(pointer, type, member) ((type *)(void *)((char *)(pointer) - offsetof(type, member)))
 
 /*

@@ -58,9 +58,9 @@
 
 #include <string.h>
 
-#define TK_NS_PER_MS INT64_C(1000000)
-#define TK_NS_PER_S INT64_C(1000000000)
-#define TK_OVERDUE_NS (100 * TK_NS_PER_MS) /* A deadline that is later than this shows a stall. */
+constexpr int64_t TK_NS_PER_MS = 1'000'000;
+constexpr int64_t TK_NS_PER_S = 1'000'000'000;
+constexpr int64_t TK_OVERDUE_NS = 100 * TK_NS_PER_MS; /* A deadline that is later than this shows a stall. */
 
 struct tk_core;
 

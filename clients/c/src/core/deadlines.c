@@ -1,8 +1,8 @@
 #include "core.h"
 
-#define STALL_ALLOWANCE_NS_MAX TK_NS_PER_S
+constexpr int64_t STALL_ALLOWANCE_NS_MAX = TK_NS_PER_S;
 /* Enough for the steps of a TLS connection. A client that is always late must still leave a dead server. */
-enum { STALLS_MAX = 4 };
+constexpr int STALLS_MAX = 4;
 
 static bool is_before(const struct tk_alarm *one, const struct tk_alarm *other)
 {

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define OVERRUN_NS (TICKETING_CLIENT_WAIT_OVERRUN_MS * TK_NS_PER_MS)
+constexpr int64_t OVERRUN_NS = TICKETING_CLIENT_WAIT_OVERRUN_MS * TK_NS_PER_MS;
 
 /*
  * Cancels a call after the caller has stopped waiting for it. If an acquire may have left a waiter or

@@ -30,7 +30,7 @@ union tk_ip {
     struct sockaddr any;
 };
 
-enum { TK_ADDRESSES_MAX = 32 };
+constexpr int TK_ADDRESSES_MAX = 32;
 
 /* The addresses of a host name. */
 struct tk_addresses {

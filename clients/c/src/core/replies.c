@@ -2,8 +2,8 @@
 #include "../errors.h"
 #include "core.h"
 
-#define ACQUIRES "ASM"
-#define ANY "ASMRXCPQ"
+constexpr char ACQUIRES[] = "ASM";
+constexpr char ANY[] = "ASMRXCPQ";
 static const char unexpected_reply[] = "unexpected reply to a request";
 
 static void end_wait(struct tk_core *core, struct tk_request *request, bool by_server, int64_t now_ns)

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#define FORMS                                                                                                          \
-    "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS) or ticketing+unix:///path"
+constexpr char FORMS[] =
+    "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS) or ticketing+unix:///path";
 
 struct tk_address tk_format_endpoint(const struct tk_endpoint *endpoint)
 {

@@ -87,7 +87,7 @@ _Static_assert(TICKETING_LISTED_MAX == TICKETING_INSPECT_HOLDERS_MAX &&
 
 const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection *inspection)
 {
-    enum { FIXED_BYTES = 15 }; /* the token, the limit, the time left and the label's length */
+    constexpr int FIXED_BYTES = 15; /* the token, the limit, the time left and the label's length */
     *inspection = (ticketing_inspection){
         .holder_count = reply->holders, .waiter_count = reply->waiters, .paused_for_ms = reply->ms};
     for (const uint8_t *at = reply->tail, *end = at + reply->tail_size; at < end;) {

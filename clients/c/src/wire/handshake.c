@@ -5,7 +5,7 @@
  * The maximum size of a hash input, which consists of the context, greeting, nonce and welcome
  * fields.
  */
-enum { HASHED_BYTES_MAX = 512 };
+constexpr int HASHED_BYTES_MAX = 512;
 
 static uint8_t *put_identity(uint8_t *at, const struct tk_hello *hello)
 {

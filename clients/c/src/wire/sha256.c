@@ -59,7 +59,7 @@ static void compress(uint32_t state[8], const uint8_t *block)
         state[i] += v[i];
 }
 
-enum { BLOCK_BYTES = 64 };
+constexpr int BLOCK_BYTES = 64;
 
 /*
  * The state of an incremental hash. `size` counts all bytes so far, and `block` holds the last,

@@ -12,14 +12,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum {
-    TK_REPLY_BYTES_MAX = TICKETING_HEADER_BYTES + 1284,
-    TK_REQUEST_BYTES_MAX = TICKETING_HEADER_BYTES + 2081,
-    TK_HELLO_BYTES_MAX = TICKETING_HEADER_BYTES + 125,
-    TK_SHA256_BYTES = 32,
-    TK_SEED_BYTES = 16,
-    TK_EXCLUSIVE = 1 /* the limit of a ticket that tolerates no other holder */
-};
+constexpr int TK_REPLY_BYTES_MAX = TICKETING_HEADER_BYTES + 1284;
+constexpr int TK_REQUEST_BYTES_MAX = TICKETING_HEADER_BYTES + 2081;
+constexpr int TK_HELLO_BYTES_MAX = TICKETING_HEADER_BYTES + 125;
+constexpr int TK_SHA256_BYTES = 32;
+constexpr int TK_SEED_BYTES = 16;
+constexpr int TK_EXCLUSIVE = 1; /* the limit of a ticket that tolerates no other holder */
 
 /*
  * A frame from the server. `op` determines which fields are valid. Pointer fields point into the
