@@ -23,7 +23,7 @@ static void print_hex(const uint8_t digest[SHA256_BYTES], char end)
     putchar(end);
 }
 
-int main(void)
+int main()
 {
     static char key_hex[8192], data_hex[8192];
     static uint8_t key[4096], data[4096];

@@ -2,8 +2,6 @@
 #ifndef ENDPOINTS_H
 #define ENDPOINTS_H
 
-#include <stdbool.h>
-
 constexpr int HOST_BYTES_MAX = 255;
 constexpr int PORT_BYTES_MAX = 5;
 constexpr int ENDPOINTS_MAX = 5;

@@ -4,8 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-__attribute__((noreturn)) static void end(int code, const char *kind, const char *format,
-                                          va_list arguments)
+[[noreturn]] static void end(int code, const char *kind, const char *format, va_list arguments)
 {
     fflush(stdout);
     fprintf(stderr, "loadgen: %s: ", kind);

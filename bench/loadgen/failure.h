@@ -6,7 +6,7 @@ constexpr int EXIT_CONNECTION = 1;
 constexpr int EXIT_USAGE = 2;
 constexpr int EXIT_WRONG_REPLY = 3;
 
-#define PRINTF_LIKE __attribute__((noreturn, cold, format(printf, 1, 2)))
+#define PRINTF_LIKE [[noreturn, gnu::cold, gnu::format(printf, 1, 2)]]
 
 PRINTF_LIKE void fail_usage(const char *format, ...);
 /*

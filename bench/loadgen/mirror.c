@@ -10,7 +10,6 @@
 #include <endian.h>
 #include <errno.h>
 #include <netinet/tcp.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -112,7 +111,7 @@ static void take_client(int epoll, int listener)
     write_all(fd, greeting, sizeof greeting);
 }
 
-static int listen_on_free_port(void)
+static int listen_on_free_port()
 {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t bytes = sizeof address;
@@ -125,7 +124,7 @@ static int listen_on_free_port(void)
     return fd;
 }
 
-int main(void)
+int main()
 {
     struct epoll_event events[EVENTS_PER_TURN], listening = {.events = EPOLLIN};
     int listener = listen_on_free_port(), epoll = epoll_create1(0);

@@ -4,7 +4,6 @@
 
 #include "endpoints.h"
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum job { JOB_PAIRS, JOB_CONTENDED, JOB_HOLD };

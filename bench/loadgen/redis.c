@@ -65,11 +65,9 @@ static size_t put_acquire(const struct connection *connection, struct slot *slot
     return (size_t)(out - start);
 }
 
-static size_t put_release(const struct connection *connection, const struct slot *slot,
-                          uint8_t *out)
+static size_t put_release(const struct connection *, const struct slot *slot, uint8_t *out)
 {
     uint8_t *start = out;
-    (void)connection;
     out = put_text(out, is_valkey ? "*3\r\n$7\r\nDELIFEQ\r\n" : "*4\r\n$5\r\nDELEX\r\n");
     out = put_bulk(out, slot->key, slot->key_bytes);
     out = put_text(out, is_valkey ? "" : "$4\r\nIFEQ\r\n");
@@ -82,16 +80,15 @@ static size_t put_ping(uint8_t *out)
     return (size_t)(put_text(out, "*1\r\n$4\r\nPING\r\n") - out);
 }
 
-static bool open_connection(struct connection *connection, const struct options *options,
-                            char elsewhere[ADDRESS_BYTES_MAX + 1])
+static bool open_connection(struct connection *, const struct options *options,
+                            char[ADDRESS_BYTES_MAX + 1])
 {
-    (void)connection, (void)elsewhere;
     is_valkey = strcmp(options->unlock, "DELIFEQ") == 0;
     return true;
 }
 
-__attribute__((cold)) static size_t refuse(const struct connection *connection,
-                                           const uint8_t *data, size_t bytes)
+[[gnu::cold]] static size_t refuse(const struct connection *connection, const uint8_t *data,
+                                   size_t bytes)
 {
     const uint8_t *end = memchr(data, '\n', bytes);
     if (end == nullptr && bytes < ERROR_BYTES_MAX)

@@ -15,7 +15,7 @@ static void write_key(const struct options *options, struct slot *slot, uint64_t
     static const char filler[] = "tenant:orders:invoice:europe:warehouse:customer:basket:"
                                  "payment:shipment:returns:ledger:archive:audit:replica:job:";
     static const char digits[] = "0123456789abcdefghijklmnopqrstuv";
-    _Static_assert(sizeof filler - 1 >= 113, "the widest key was checked against this");
+    static_assert(sizeof filler - 1 >= 113, "the widest key was checked against this");
     unsigned bytes = options->key_bytes, filled = bytes - KEY_BYTES_UNIQUE;
     for (unsigned at = 0; at < filled;) {
         unsigned part = filled - at < sizeof filler - 1 ? filled - at : sizeof filler - 1;

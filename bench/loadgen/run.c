@@ -62,7 +62,7 @@ static void take_replies(struct run *run, struct connection *connection, uint64_
 {
     const uint8_t *data = connection->in;
     size_t at = 0, used;
-    struct reply reply = {0};
+    struct reply reply = {};
     run->batch++;
     while ((used = run->protocol->take_reply(connection, data + at, connection->in_bytes - at,
                                              &reply)) != 0) {

@@ -85,7 +85,7 @@ void sha256_end(struct sha256 *sha, uint8_t digest[SHA256_BYTES])
 
 void hmac_begin(struct hmac *hmac, const void *key, size_t key_bytes)
 {
-    uint8_t block[SHA256_BLOCK_BYTES] = {0}, inner_pad[SHA256_BLOCK_BYTES];
+    uint8_t block[SHA256_BLOCK_BYTES] = {}, inner_pad[SHA256_BLOCK_BYTES];
     if (key_bytes > sizeof block) {
         struct sha256 sha;
         sha256_begin(&sha);

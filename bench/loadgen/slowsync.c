@@ -27,7 +27,7 @@
 constexpr int CALLS_MAX = 256;
 constexpr int SECOND_NS = 1000000000;
 
-static int64_t now_ns(void)
+static int64_t now_ns()
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
@@ -35,7 +35,7 @@ static int64_t now_ns(void)
 }
 
 /* Returns a descriptor that receives the syncs of this process and its descendants, or -1. */
-static int intercept_syncs(void)
+static int intercept_syncs()
 {
     struct sock_filter rules[] = {
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
@@ -54,7 +54,7 @@ static int intercept_syncs(void)
 }
 
 /* The syncs of different threads wait at the same time, in order of arrival. */
-static _Noreturn void delay_syncs(int listener, int64_t delay_ns)
+[[noreturn]] static void delay_syncs(int listener, int64_t delay_ns)
 {
     struct { uint64_t id; int64_t due_ns; } calls[CALLS_MAX];
     unsigned first = 0, end = 0;
@@ -69,7 +69,7 @@ static _Noreturn void delay_syncs(int listener, int64_t delay_ns)
         }
         struct timespec left = {left_ns / SECOND_NS, left_ns % SECOND_NS};
         struct pollfd ready = {listener, end - first < CALLS_MAX ? POLLIN : 0, 0};
-        struct seccomp_notif call = {0};
+        struct seccomp_notif call = {};
         if (ppoll(&ready, 1, &left, nullptr) > 0 &&
             ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call) == 0) {
             calls[end % CALLS_MAX].id = call.id;

@@ -149,11 +149,9 @@ static bool open_connection(struct connection *connection, const struct options 
     return welcome[0] <= 1;
 }
 
-static size_t put_acquire(const struct connection *connection, struct slot *slot,
-                          uint32_t lease_ms, uint8_t *out)
+static size_t put_acquire(const struct connection *, struct slot *slot, uint32_t lease_ms, uint8_t *out)
 {
     uint8_t *start = out;
-    (void)connection;
     *out++ = 'A';
     out = put_u16(out, (uint16_t)(16 + slot->key_bytes));
     out = put_u64(out, slot->request_id);
@@ -162,11 +160,9 @@ static size_t put_acquire(const struct connection *connection, struct slot *slot
     return (size_t)(put_bytes(out, slot->key, slot->key_bytes) - start);
 }
 
-static size_t put_release(const struct connection *connection, const struct slot *slot,
-                          uint8_t *out)
+static size_t put_release(const struct connection *, const struct slot *slot, uint8_t *out)
 {
     uint8_t *start = out;
-    (void)connection;
     *out++ = 'R';
     out = put_u16(out, (uint16_t)(16 + slot->key_bytes));
     out = put_u64(out, slot->request_id);
@@ -184,7 +180,7 @@ static size_t put_ping(uint8_t *out)
  * Reports an unexpected frame and aborts the run. Returns 0 instead if it needs more of the frame
  * to build the error message.
  */
-__attribute__((cold)) static size_t refuse(const uint8_t *data, size_t bytes)
+[[gnu::cold]] static size_t refuse(const uint8_t *data, size_t bytes)
 {
     size_t body_bytes = get_u16(data + 1);
     const uint8_t *body = data + HEADER_BYTES;
@@ -208,10 +204,8 @@ __attribute__((cold)) static size_t refuse(const uint8_t *data, size_t bytes)
     fail_reply("op '%c' with %zu bytes of body", data[0], body_bytes);
 }
 
-static size_t take_reply(struct connection *connection, const uint8_t *data, size_t bytes,
-                         struct reply *reply)
+static size_t take_reply(struct connection *, const uint8_t *data, size_t bytes, struct reply *reply)
 {
-    (void)connection;
     if (bytes < HEADER_BYTES)
         return 0;
     size_t body_bytes = data[0] == 'A' ? 20 : 8;

@@ -2,7 +2,7 @@
 
 #include <time.h>
 
-int64_t tk_clock_ns(void)
+int64_t tk_clock_ns()
 {
     struct timespec now;
 #ifdef CLOCK_BOOTTIME

@@ -7,6 +7,6 @@
  * Reads a monotonic clock. If the platform supports it, the clock keeps counting while the machine
  * is suspended, because leases can still expire during that time.
  */
-int64_t tk_clock_ns(void);
+int64_t tk_clock_ns();
 
 #endif

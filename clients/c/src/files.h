@@ -4,8 +4,6 @@
 
 #include "ticketing.h"
 
-#include <stdbool.h>
-
 struct tk_file {
     char *path;      /* owned and absolute; nullptr if there is no file */
     bool is_regular; /* when the client was created; a pipe or a device is read only once */

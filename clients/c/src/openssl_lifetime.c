@@ -4,9 +4,9 @@
 
 static atomic_bool may_shut_down;
 
-void tk_expect_openssl_to_shut_down(void) { atomic_store(&may_shut_down, true); }
+void tk_expect_openssl_to_shut_down() { atomic_store(&may_shut_down, true); }
 
-bool tk_may_openssl_shut_down(void) { return atomic_load(&may_shut_down); }
+bool tk_may_openssl_shut_down() { return atomic_load(&may_shut_down); }
 
 #ifdef TICKETING_WITH_OPENSSL
 
@@ -16,7 +16,7 @@ bool tk_may_openssl_shut_down(void) { return atomic_load(&may_shut_down); }
  * OpenSSL has no query for this, but it refuses a new allocator once its own has been used, and nullptr
  * changes nothing. It doesn't record the use of a program's allocator.
  */
-static bool is_untouched(void)
+static bool is_untouched()
 {
     void *(*allocate)(size_t, const char *, int);
     CRYPTO_get_mem_functions(&allocate, nullptr, nullptr);
@@ -24,7 +24,7 @@ static bool is_untouched(void)
 }
 
 /* The program's older exit handlers and static destructors would run after OpenSSL's, and may need TLS. */
-bool tk_start_openssl(void)
+bool tk_start_openssl()
 {
     bool is_first = is_untouched();
 #ifdef OPENSSL_INIT_NO_ATEXIT
@@ -33,16 +33,16 @@ bool tk_start_openssl(void)
     return is_first;
 }
 
-bool tk_has_openssl_shut_down(void) { return OPENSSL_init_crypto(0, nullptr) == 0; }
+bool tk_has_openssl_shut_down() { return OPENSSL_init_crypto(0, nullptr) == 0; }
 
-void tk_free_openssl_thread_state(void) { OPENSSL_thread_stop(); }
+void tk_free_openssl_thread_state() { OPENSSL_thread_stop(); }
 
 #else
 
-bool tk_start_openssl(void) { return true; }
+bool tk_start_openssl() { return true; }
 
-bool tk_has_openssl_shut_down(void) { return false; }
+bool tk_has_openssl_shut_down() { return false; }
 
-void tk_free_openssl_thread_state(void) {}
+void tk_free_openssl_thread_state() {}
 
 #endif

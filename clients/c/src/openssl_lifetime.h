@@ -8,13 +8,13 @@
  * Starts OpenSSL without its exit handler. Returns false if the program may have started it already,
  * and so may have registered that handler. Call this once, before the library uses OpenSSL.
  */
-bool tk_start_openssl(void);
+bool tk_start_openssl();
 /* Notes that the exit has come so far that OpenSSL's own handler may run at any moment. */
-void tk_expect_openssl_to_shut_down(void);
-bool tk_may_openssl_shut_down(void);
+void tk_expect_openssl_to_shut_down();
+bool tk_may_openssl_shut_down();
 /* If this returns true, an open connection still works. Any other use of OpenSSL may crash, even freeing an object. */
-bool tk_has_openssl_shut_down(void);
+bool tk_has_openssl_shut_down();
 /* Frees what OpenSSL keeps for the calling thread, which may still use OpenSSL afterwards. */
-void tk_free_openssl_thread_state(void);
+void tk_free_openssl_thread_state();
 
 #endif

@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -16,14 +15,14 @@
 static struct tk_identity at_start;
 
 /* The priority puts this before the program's static constructors, which may open files. */
-__attribute__((constructor(101))) static void remember_standard_error(void)
+[[gnu::constructor(101)]] static void remember_standard_error()
 {
     int callers_errno = errno; /* C promises that it is 0 at the start of main(). */
     at_start = tk_identify(STDERR_FILENO);
     errno = callers_errno;
 }
 
-static bool is_sigpipe_pending(void)
+static bool is_sigpipe_pending()
 {
     sigset_t pending;
     return sigpending(&pending) == 0 && sigismember(&pending, SIGPIPE) == 1;
@@ -33,9 +32,9 @@ static bool is_sigpipe_pending(void)
  * A log socket, such as that of sd_journal_stream_fd(), is local and can't be read. Nor can a connection
  * whose peer has sent its whole request, but an accepted socket has its listener's name.
  */
-static bool is_log_socket(void)
+static bool is_log_socket()
 {
-    struct sockaddr_un name = {0};
+    struct sockaddr_un name = {};
     socklen_t size = sizeof name;
     char byte;
     if (getsockname(STDERR_FILENO, (struct sockaddr *)&name, &size) != 0 || name.sun_family != AF_UNIX)
@@ -56,7 +55,7 @@ static bool looks_like_data(mode_t type, int flags)
  * A daemon may close its standard error, and the next file or socket then gets that number. The
  * library's descriptors are closed on exec, unlike one that was inherited or set with dup2().
  */
-static bool has_standard_error(void)
+static bool has_standard_error()
 {
     struct stat status;
     if (fcntl(STDERR_FILENO, F_GETFD) != 0 || fstat(STDERR_FILENO, &status) != 0)

@@ -8,10 +8,7 @@
 /* Whether the ticket was created in this process, rather than inherited across a fork. */
 static bool is_ours(const ticketing_ticket *ticket) { return ticket->generation == ticket->client->generation; }
 
-static ticketing_error forked_error(void)
-{
-    return tk_error(TICKETING_CLOSED, "the ticket belongs to the parent process");
-}
+static ticketing_error forked_error() { return tk_error(TICKETING_CLOSED, "the ticket belongs to the parent process"); }
 
 static bool has_copy(const ticketing_ticket *ticket)
 {

@@ -2,49 +2,27 @@
 
 #ifndef TICKETING_WITH_OPENSSL
 
-ticketing_status tk_tls_context_new(const ticketing_options *options, struct tk_tls_context **context,
-                                    ticketing_error *error)
+ticketing_status tk_tls_context_new(const ticketing_options *, struct tk_tls_context **context, ticketing_error *error)
 {
-    (void)options;
     *context = nullptr;
     *error = tk_error(TICKETING_INVALID_ARGUMENT, "this build of libticketing has no TLS: build it with"
                                                   " -DTICKETING_OPENSSL=ON");
     return error->status;
 }
 
-void tk_tls_context_free(struct tk_tls_context *context) { (void)context; }
+void tk_tls_context_free(struct tk_tls_context *) {}
 
-bool tk_tls_reload(struct tk_tls_context *context, ticketing_error *error)
-{
-    (void)context, (void)error;
-    return true;
-}
+bool tk_tls_reload(struct tk_tls_context *, ticketing_error *) { return true; }
 
-struct tk_tls *tk_tls_new(struct tk_tls_context *context, int fd, const char *host)
-{
-    (void)context, (void)fd, (void)host;
-    return nullptr;
-}
+struct tk_tls *tk_tls_new(struct tk_tls_context *, int, const char *) { return nullptr; }
 
-int tk_tls_handshake(struct tk_tls *tls, bool *wants_write, ticketing_error *error)
-{
-    (void)tls, (void)wants_write, (void)error;
-    return -1;
-}
+int tk_tls_handshake(struct tk_tls *, bool *, ticketing_error *) { return -1; }
 
-int tk_tls_read(struct tk_tls *tls, uint8_t *data, size_t size, bool *wants_write, ticketing_error *error)
-{
-    (void)tls, (void)data, (void)size, (void)wants_write, (void)error;
-    return -1;
-}
+int tk_tls_read(struct tk_tls *, uint8_t *, size_t, bool *, ticketing_error *) { return -1; }
 
-int tk_tls_write(struct tk_tls *tls, const uint8_t *data, size_t size, bool *wants_write, ticketing_error *error)
-{
-    (void)tls, (void)data, (void)size, (void)wants_write, (void)error;
-    return -1;
-}
+int tk_tls_write(struct tk_tls *, const uint8_t *, size_t, bool *, ticketing_error *) { return -1; }
 
-void tk_tls_free(struct tk_tls *tls) { (void)tls; }
+void tk_tls_free(struct tk_tls *) {}
 
 #else
 
@@ -99,13 +77,9 @@ static int socket_read(BIO *bio, char *data, int size)
     return moved;
 }
 
-static long socket_control(BIO *bio, int command, long number, void *pointer)
-{
-    (void)bio, (void)number, (void)pointer;
-    return command == BIO_CTRL_FLUSH;
-}
+static long socket_control(BIO *, int command, long, void *) { return command == BIO_CTRL_FLUSH; }
 
-static BIO_METHOD *socket_method(void)
+static BIO_METHOD *socket_method()
 {
     BIO_METHOD *method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "ticketing socket");
     BIO_meth_set_write(method, socket_write);
@@ -114,9 +88,8 @@ static BIO_METHOD *socket_method(void)
     return method;
 }
 
-static int no_password(char *password, int size, int is_for_writing, void *data)
+static int no_password(char *, int, int, void *data)
 {
-    (void)password, (void)size, (void)is_for_writing;
     ((struct tk_tls_context *)data)->wants_password = true;
     return -1;
 }

@@ -106,8 +106,7 @@ void tk_condition_init(pthread_cond_t *condition)
 }
 
 /* If pthread_cancel() unwinds this frame, AddressSanitizer would leave its marks on the stack, and trip on them. */
-__attribute__((no_sanitize_address)) void tk_condition_wait(pthread_cond_t *condition, pthread_mutex_t *lock,
-                                                            int64_t until_ns)
+[[gnu::no_sanitize_address]] void tk_condition_wait(pthread_cond_t *condition, pthread_mutex_t *lock, int64_t until_ns)
 {
     if (until_ns == TK_NEVER) {
         pthread_cond_wait(condition, lock);

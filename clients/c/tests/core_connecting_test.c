@@ -10,7 +10,7 @@
 #define UNSET "; TICKETING_URL is unset, so the client tried the default address"
 
 /* REQ-SERVICE-SINGLE */
-static void two_single_servers_are_both_refused(void)
+static void two_single_servers_are_both_refused()
 {
     struct rig rig;
     rig_begin_with_url(&rig, "ticketing://10.0.0.1,10.0.0.2");
@@ -25,7 +25,7 @@ static void two_single_servers_are_both_refused(void)
 }
 
 /* REQ-SERVICE-SINGLE */
-static void a_single_server_is_passed_over_for_a_leader(void)
+static void a_single_server_is_passed_over_for_a_leader()
 {
     struct rig rig;
     rig_begin_with_url(&rig, "ticketing://10.0.0.1,10.0.0.2");
@@ -37,7 +37,7 @@ static void a_single_server_is_passed_over_for_a_leader(void)
     rig_end(&rig);
 }
 
-static void a_single_server_may_be_listed_twice(void)
+static void a_single_server_may_be_listed_twice()
 {
     struct rig rig;
     rig_begin_with_url(&rig, "ticketing://10.0.0.1,10.0.0.1:5225");
@@ -57,7 +57,7 @@ static bool uses_default_url(const char *url)
 }
 
 /* REQ-URL-DEFAULT */
-static void the_default_address_needs_both_the_url_and_the_variable_unset(void)
+static void the_default_address_needs_both_the_url_and_the_variable_unset()
 {
     setenv("TICKETING_URL", "ticketing://127.0.0.1", 1);
     CHECK(!uses_default_url(nullptr));
@@ -72,7 +72,7 @@ static void fail_attempt(struct rig *rig, ticketing_status status)
 }
 
 /* REQ-URL-UNSET */
-static void a_failure_to_open_says_that_the_url_is_unset(void)
+static void a_failure_to_open_says_that_the_url_is_unset()
 {
     static const struct {
         bool is_default;
@@ -95,7 +95,7 @@ static void a_failure_to_open_says_that_the_url_is_unset(void)
 }
 
 /* REQ-URL-UNSET */
-static void a_call_says_that_the_url_is_unset_only_before_the_first_connection(void)
+static void a_call_says_that_the_url_is_unset_only_before_the_first_connection()
 {
     for (int has_connected = 0; has_connected <= 1; has_connected++) {
         struct rig rig;
@@ -115,7 +115,7 @@ static void a_call_says_that_the_url_is_unset_only_before_the_first_connection(v
     }
 }
 
-int main(void)
+int main()
 {
     RUN(two_single_servers_are_both_refused);
     RUN(a_single_server_is_passed_over_for_a_leader);

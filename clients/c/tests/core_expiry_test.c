@@ -52,7 +52,7 @@ static bool ends_with(struct rig *rig, struct tk_call *call, const char *ending)
     return lines == 1 && strcmp(error.text, expected) == 0;
 }
 
-static void a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late(void)
+static void a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 0);
@@ -60,7 +60,7 @@ static void a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late(voi
     CHECK(ends_with(&rig, call, OFF));
 }
 
-static void a_program_that_was_paused_is_named(void)
+static void a_program_that_was_paused_is_named()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -68,7 +68,7 @@ static void a_program_that_was_paused_is_named(void)
     CHECK(ends_with(&rig, call, "(expired)" LATE("8.2")));
 }
 
-static void delays_that_are_too_short_alone_add_up(void)
+static void delays_that_are_too_short_alone_add_up()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -77,7 +77,7 @@ static void delays_that_are_too_short_alone_add_up(void)
     CHECK(ends_with(&rig, call, "(expired)" LATE("1.1")));
 }
 
-static void a_silent_server_is_not_blamed_on_the_program(void)
+static void a_silent_server_is_not_blamed_on_the_program()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -86,7 +86,7 @@ static void a_silent_server_is_not_blamed_on_the_program(void)
     CHECK(ends_with(&rig, call, UNCONFIRMED));
 }
 
-static void jitter_is_not_blamed_on_the_program(void)
+static void jitter_is_not_blamed_on_the_program()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 600, 1);
@@ -95,7 +95,7 @@ static void jitter_is_not_blamed_on_the_program(void)
     CHECK(ends_with(&rig, call, UNCONFIRMED));
 }
 
-static void a_dead_server_is_not_blamed_on_a_program_that_was_late_too(void)
+static void a_dead_server_is_not_blamed_on_a_program_that_was_late_too()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -104,7 +104,7 @@ static void a_dead_server_is_not_blamed_on_a_program_that_was_late_too(void)
     CHECK(ends_with(&rig, call, UNCONFIRMED));
 }
 
-static void a_confirmed_renewal_clears_the_program(void)
+static void a_confirmed_renewal_clears_the_program()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -114,7 +114,7 @@ static void a_confirmed_renewal_clears_the_program(void)
     CHECK(ends_with(&rig, call, UNCONFIRMED));
 }
 
-static void a_confirmed_renewal_clears_the_servers(void)
+static void a_confirmed_renewal_clears_the_servers()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -126,7 +126,7 @@ static void a_confirmed_renewal_clears_the_servers(void)
     CHECK(ends_with(&rig, call, "(expired)" LATE("8.0")));
 }
 
-static void the_servers_notice_gets_the_same_cause(void)
+static void the_servers_notice_gets_the_same_cause()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -135,7 +135,7 @@ static void the_servers_notice_gets_the_same_cause(void)
     CHECK(ends_with(&rig, call, "(lease_over)" LATE("8.0")));
 }
 
-static void another_reason_gets_no_cause(void)
+static void another_reason_gets_no_cause()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -144,7 +144,7 @@ static void another_reason_gets_no_cause(void)
     CHECK(ends_with(&rig, call, "(operator)"));
 }
 
-static void a_forked_child_does_not_blame_the_option(void)
+static void a_forked_child_does_not_blame_the_option()
 {
     struct rig rig;
     struct tk_call *call = hold(&rig, 6000, 1);
@@ -155,7 +155,7 @@ static void a_forked_child_does_not_blame_the_option(void)
     CHECK(ends_with(&rig, call, "(expired): a forked child doesn't renew its parent's ticket"));
 }
 
-static void a_grant_that_is_read_too_late_says_so(void)
+static void a_grant_that_is_read_too_late_says_so()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -169,7 +169,7 @@ static void a_grant_that_is_read_too_late_says_so(void)
     rig_end(&rig);
 }
 
-int main(void)
+int main()
 {
     RUN(a_lease_that_is_not_renewed_says_so_even_if_the_program_was_late);
     RUN(a_program_that_was_paused_is_named);

@@ -55,7 +55,7 @@ static void answer_inspect(struct rig *rig, uint64_t id, int count, uint16_t lim
     rig_receive(rig, frame, (size_t)(at - frame));
 }
 
-static void a_limit_chooses_the_frame_and_survives_a_reconnect(void)
+static void a_limit_chooses_the_frame_and_survives_a_reconnect()
 {
     struct rig rig;
     connect_to_server(&rig);
@@ -77,7 +77,7 @@ static void a_limit_chooses_the_frame_and_survives_a_reconnect(void)
 }
 
 /* REQ-CONN-VERSION */
-static void a_server_without_version_5_gets_no_hello(void)
+static void a_server_without_version_5_gets_no_hello()
 {
     static const struct {
         uint8_t lowest, highest;
@@ -98,7 +98,7 @@ static void a_server_without_version_5_gets_no_hello(void)
     }
 }
 
-static void an_error_reply_fails_one_call_and_keeps_the_connection(void)
+static void an_error_reply_fails_one_call_and_keeps_the_connection()
 {
     struct rig rig;
     connect_to_server(&rig);
@@ -114,7 +114,7 @@ static void an_error_reply_fails_one_call_and_keeps_the_connection(void)
     rig_end(&rig);
 }
 
-static void a_forbidden_renewal_is_logged_once(void)
+static void a_forbidden_renewal_is_logged_once()
 {
     struct rig rig;
     connect_to_server(&rig);
@@ -139,7 +139,7 @@ static void a_forbidden_renewal_is_logged_once(void)
     rig_end(&rig);
 }
 
-static void inspect_describes_each_holder(void)
+static void inspect_describes_each_holder()
 {
     static const char longest[] = "a;請求 1234567890123456789012345678901234567890123456789012;go";
     static const struct {
@@ -167,7 +167,7 @@ static void inspect_describes_each_holder(void)
     }
 }
 
-static void an_inspect_is_resent_after_a_malformed_reply_and_still_times_out(void)
+static void an_inspect_is_resent_after_a_malformed_reply_and_still_times_out()
 {
     struct rig rig;
     connect_to_server(&rig);
@@ -192,7 +192,7 @@ static bool is_named(const char *name, const char *shown)
     return strcmp(label, wanted) == 0;
 }
 
-static void labels_are_sanitised_and_validated_as_utf8(void)
+static void labels_are_sanitised_and_validated_as_utf8()
 {
     CHECK(is_named("é b\n\xc2\x85", "é b__"));
     /* A cut character, a surrogate, an overlong form, what lies above U+10FFFF, and a cut end. */
@@ -209,7 +209,7 @@ static void labels_are_sanitised_and_validated_as_utf8(void)
         CHECK(tk_check_label(wrong[i], label, &error) == TICKETING_INVALID_ARGUMENT);
 }
 
-int main(void)
+int main()
 {
     RUN(a_limit_chooses_the_frame_and_survives_a_reconnect);
     RUN(a_server_without_version_5_gets_no_hello);

@@ -28,7 +28,7 @@ static struct tk_call *grant(struct rig *rig, const char *key, int64_t lease_ms,
  * REQ-TICKET-EXPIRY REQ-TICKET-EXTENDED: to allow for clock drift, the client treats a ticket as
  * expired slightly before the end of its lease.
  */
-static void a_ticket_expires_a_drift_margin_before_its_lease_ends(void)
+static void a_ticket_expires_a_drift_margin_before_its_lease_ends()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -68,14 +68,14 @@ static bool is_renewed(int64_t lease_ms, int of_client, int of_call)
 }
 
 /* REQ-DEFAULT-FIXED */
-static void a_lease_is_renewed_unless_auto_extend_is_off(void)
+static void a_lease_is_renewed_unless_auto_extend_is_off()
 {
     CHECK(is_renewed(TICKETING_DEFAULT, -1, -1) && is_renewed(9000, -1, -1) && is_renewed(9000, 0, 1));
     CHECK(!is_renewed(TICKETING_DEFAULT, -1, 0) && !is_renewed(9000, 0, -1) && !is_renewed(9000, 1, 0));
 }
 
 /* REQ-DEFAULT-LEASE */
-static void a_ticket_without_options_outlasts_36_seconds(void)
+static void a_ticket_without_options_outlasts_36_seconds()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -98,7 +98,7 @@ static void a_ticket_without_options_outlasts_36_seconds(void)
  * REQ-SHUT-LOST: closing the client marks its tickets as lost, whether or not `release_on_close` is
  * set.
  */
-static void closing_marks_tickets_as_lost(void)
+static void closing_marks_tickets_as_lost()
 {
     for (int releases = 0; releases < 2; releases++) {
         struct rig rig;
@@ -123,7 +123,7 @@ static void closing_marks_tickets_as_lost(void)
  * REQ-BOUND-UNSENT REQ-BOUND-CANCEL: when an acquire call is cancelled, the client sends a cancel
  * request only if it has already sent the acquire request.
  */
-static void a_cancel_request_is_sent_only_if_the_acquire_was_sent(void)
+static void a_cancel_request_is_sent_only_if_the_acquire_was_sent()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -157,7 +157,7 @@ static void lose_connection(struct rig *rig)
  * unanswered requests and checks that it still holds its tickets. If a resent release request gets
  * a "not held" reply, the release counts as successful.
  */
-static void a_reconnect_resends_requests_and_revalidates_tickets(void)
+static void a_reconnect_resends_requests_and_revalidates_tickets()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -192,7 +192,7 @@ static void a_reconnect_resends_requests_and_revalidates_tickets(void)
  * REQ-ALIVE-PING REQ-ALIVE-ONEPING REQ-ALIVE-DEAD: the client sends a single ping when the
  * connection is idle, and disconnects if the server does not respond.
  */
-static void a_silent_connection_is_pinged_once_and_then_closed(void)
+static void a_silent_connection_is_pinged_once_and_then_closed()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -210,7 +210,7 @@ static void a_silent_connection_is_pinged_once_and_then_closed(void)
 }
 
 /* REQ-HOST-STALL: the process is frozen for a minute, and its connection dies without a sign. */
-static void the_first_call_after_a_thaw_leaves_a_dead_connection_in_time(void)
+static void the_first_call_after_a_thaw_leaves_a_dead_connection_in_time()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -232,7 +232,7 @@ static void the_first_call_after_a_thaw_leaves_a_dead_connection_in_time(void)
  * REQ-BOUND-WAIT REQ-BOUND-REPLY REQ-BOUND-QUEUED: calls do not hang if the server stops replying.
  * The test covers a try-acquire, a release, and an acquire with a timeout.
  */
-static void calls_complete_at_their_timeouts_if_the_server_never_replies(void)
+static void calls_complete_at_their_timeouts_if_the_server_never_replies()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -263,7 +263,7 @@ static void calls_complete_at_their_timeouts_if_the_server_never_replies(void)
  * REQ-HOSTILE-REPLY REQ-HOSTILE-KIND: if the server sends a duplicate, unsolicited or invalid
  * reply, the client disconnects but keeps its tickets.
  */
-static void an_invalid_reply_closes_the_connection_but_keeps_tickets(void)
+static void an_invalid_reply_closes_the_connection_but_keeps_tickets()
 {
     for (int which = 0; which < 3; which++) {
         struct rig rig;
@@ -286,7 +286,7 @@ static void an_invalid_reply_closes_the_connection_but_keeps_tickets(void)
  * REQ-CONNECT-BACKOFF: the first round of connection attempts starts immediately. After that, the
  * delay starts at 50 ms and doubles up to 1 s, with 50 % jitter.
  */
-static void the_reconnect_backoff_doubles_up_to_a_second(void)
+static void the_reconnect_backoff_doubles_up_to_a_second()
 {
     static const uint8_t seed[TK_SEED_BYTES] = {1};
     struct tk_backoff backoff = {.seed = seed};
@@ -297,11 +297,11 @@ static void the_reconnect_backoff_doubles_up_to_a_second(void)
     }
 }
 
-static void the_heap_pops_the_earliest_deadline_first(void)
+static void the_heap_pops_the_earliest_deadline_first()
 {
     constexpr int COUNT = 500;
     static struct tk_alarm alarms[COUNT];
-    struct tk_deadlines deadlines = {0};
+    struct tk_deadlines deadlines = {};
     unsigned drawn = 1;
     for (int i = 0; i < 5 * COUNT; i++) {
         drawn = drawn * 1103515245 + 12345;
@@ -320,7 +320,7 @@ static void the_heap_pops_the_earliest_deadline_first(void)
     free(deadlines.heap);
 }
 
-static void valid_urls_are_parsed_and_invalid_ones_rejected(void)
+static void valid_urls_are_parsed_and_invalid_ones_rejected()
 {
     static const char *const wrong[] = {"nonsense",
                                         "redis://:hunter2@h",
@@ -353,7 +353,7 @@ static void valid_urls_are_parsed_and_invalid_ones_rejected(void)
  * REQ-HANDOVER-FORM: formatting a ticket reference and then parsing it yields the original token
  * and key, whatever bytes the key contains.
  */
-static void a_hand_over_reference_round_trips_any_key(void)
+static void a_hand_over_reference_round_trips_any_key()
 {
     uint8_t bytes[TICKETING_KEY_BYTES_MAX];
     char reference[TICKETING_REFERENCE_BYTES];
@@ -374,7 +374,7 @@ static void a_hand_over_reference_round_trips_any_key(void)
 }
 
 /* REQ-BOUND-RELEASE REQ-BOUND-QUEUED: a long lease doesn't hold up the caller of a release. */
-static void a_release_without_an_answer_succeeds_and_stays_queued(void)
+static void a_release_without_an_answer_succeeds_and_stays_queued()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -392,7 +392,7 @@ static void a_release_without_an_answer_succeeds_and_stays_queued(void)
 }
 
 /* REQ-SHUT-OFFLINE */
-static void closing_reconnects_at_once_to_release(void)
+static void closing_reconnects_at_once_to_release()
 {
     struct rig rig;
     const ticketing_error gone = tk_error(TICKETING_CONNECTION, "gone");
@@ -443,13 +443,13 @@ static bool warns_of_own_key(bool is_held_before)
 }
 
 /* REQ-EVENT-OWNKEY REQ-EVENT-QUIET */
-static void a_long_wait_warning_blames_the_client_only_if_it_already_held_the_key(void)
+static void a_long_wait_warning_blames_the_client_only_if_it_already_held_the_key()
 {
     CHECK(warns_of_own_key(true));
     CHECK(!warns_of_own_key(false));
 }
 
-int main(void)
+int main()
 {
     RUN(a_ticket_expires_a_drift_margin_before_its_lease_ends);
     RUN(a_lease_is_renewed_unless_auto_extend_is_off);

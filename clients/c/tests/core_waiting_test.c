@@ -49,7 +49,7 @@ static bool logs(struct rig *rig, int64_t ms, int lines, int blaming)
 }
 
 /* REQ-EVENT-LONGWAIT */
-static void a_long_wait_is_logged_once_per_key_until_its_backlog_ends(void)
+static void a_long_wait_is_logged_once_per_key_until_its_backlog_ends()
 {
     struct rig rig;
     connect_to(&rig, TICKETING_ROLE_STANDALONE, 3600);
@@ -68,7 +68,7 @@ static void a_long_wait_is_logged_once_per_key_until_its_backlog_ends(void)
 }
 
 /* REQ-EVENT-OWNKEY REQ-HOST-COST */
-static void long_wait_warnings_reuse_the_index_of_held_keys(void)
+static void long_wait_warnings_reuse_the_index_of_held_keys()
 {
     struct rig rig;
     struct tk_call *calls[7];
@@ -92,7 +92,7 @@ static void long_wait_warnings_reuse_the_index_of_held_keys(void)
 }
 
 /* REQ-ALIVE-EARLY REQ-SCOUT-START REQ-SCOUT-END */
-static void a_silent_leader_gets_a_ping_and_then_a_scout(void)
+static void a_silent_leader_gets_a_ping_and_then_a_scout()
 {
     struct rig rig;
     connect_to(&rig, TICKETING_ROLE_LEADER, 2);
@@ -113,7 +113,7 @@ static void a_silent_leader_gets_a_ping_and_then_a_scout(void)
 }
 
 /* REQ-ALIVE-STOPPED: a program that has not called the library is like one that was stopped. */
-static void a_silent_connection_survives_one_stall_but_not_two(void)
+static void a_silent_connection_survives_one_stall_but_not_two()
 {
     struct rig rig;
     connect_to(&rig, TICKETING_ROLE_LEADER, 2);
@@ -126,7 +126,7 @@ static void a_silent_connection_survives_one_stall_but_not_two(void)
 }
 
 /* REQ-HOST-STALL */
-static void a_stall_postpones_timeouts_but_not_expiry(void)
+static void a_stall_postpones_timeouts_but_not_expiry()
 {
     struct rig rig;
     rig_begin(&rig);
@@ -145,7 +145,7 @@ static void a_stall_postpones_timeouts_but_not_expiry(void)
 }
 
 /* REQ-HOST-STALL REQ-HOSTILE-SLOW */
-static void a_client_that_is_always_late_still_times_out(void)
+static void a_client_that_is_always_late_still_times_out()
 {
     struct rig rig;
     connect_to(&rig, TICKETING_ROLE_STANDALONE, 3600);
@@ -182,7 +182,7 @@ static int64_t closing_ms(int failed_rounds, int64_t step_ms)
 }
 
 /* REQ-HOST-STALL REQ-SHUT-BOUND: the first round began before the call, when the server may have been down. */
-static void close_allows_for_stalls_until_a_round_that_it_started_fails(void)
+static void close_allows_for_stalls_until_a_round_that_it_started_fails()
 {
     CHECK(closing_ms(0, 10) == 1000);
     CHECK(closing_ms(0, 125) == 2500);
@@ -193,7 +193,7 @@ static void close_allows_for_stalls_until_a_round_that_it_started_fails(void)
 }
 
 /* REQ-HOST-STALL */
-static void an_attempt_that_the_server_ends_during_a_stall_is_repeated_once(void)
+static void an_attempt_that_the_server_ends_during_a_stall_is_repeated_once()
 {
     struct rig rig;
     const ticketing_error closed = tk_error(TICKETING_CONNECTION, "the server closed the connection");
@@ -210,7 +210,7 @@ static void an_attempt_that_the_server_ends_during_a_stall_is_repeated_once(void
     rig_end(&rig);
 }
 
-int main(void)
+int main()
 {
     RUN(a_long_wait_is_logged_once_per_key_until_its_backlog_ends);
     RUN(long_wait_warnings_reuse_the_index_of_held_keys);

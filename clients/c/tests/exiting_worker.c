@@ -20,7 +20,7 @@
 #include <sys/socket.h>
 #include <ticketing.h>
 
-__attribute__((visibility("default"))) void use_a_lock(bool closes);
+[[gnu::visibility("default")]] void use_a_lock(bool closes);
 
 /* C++ registers static destructors with these. Under ThreadSanitizer, dlclose() would miss a handler of atexit(). */
 extern void *__dso_handle;
@@ -75,7 +75,7 @@ static void join_worker(void *)
         _Exit(1);
 }
 
-__attribute__((constructor)) static void make_pool(void)
+[[gnu::constructor]] static void make_pool()
 {
     sem_init(&has_begun, 0, 0);
     sem_init(&is_joining, 0, 0);
@@ -93,4 +93,4 @@ void use_a_lock(bool)
     sem_wait(&has_begun);
 }
 
-int main(void) { use_a_lock(true); }
+int main() { use_a_lock(true); }

@@ -27,15 +27,15 @@ static uint64_t first_id(bool is_random, uint64_t nonce)
     return rig.client_id;
 }
 
-static void copies_that_get_different_greetings_send_different_ids(void)
+static void copies_that_get_different_greetings_send_different_ids()
 {
     CHECK(first_id(true, UINT64_C(0x8102030405060708)) == UINT64_C(0x71f2f3f4f5f6f7f8));
     CHECK(first_id(true, 1) == UINT64_C(0xf0f0f0f0f0f0f0f1));
 }
 
-static void a_given_id_is_sent_unchanged(void) { CHECK(first_id(false, 1) == RANDOM); }
+static void a_given_id_is_sent_unchanged() { CHECK(first_id(false, 1) == RANDOM); }
 
-static void the_scout_and_later_connections_keep_the_id(void)
+static void the_scout_and_later_connections_keep_the_id()
 {
     struct rig rig;
     begin(&rig, true, 1);
@@ -64,7 +64,7 @@ static bool has_random_id(ticketing_client *client)
     return is_random;
 }
 
-static void an_id_is_random_unless_it_was_given_in_this_process(void)
+static void an_id_is_random_unless_it_was_given_in_this_process()
 {
     const uint64_t id = 42;
     ticketing_options options = TICKETING_OPTIONS;
@@ -82,7 +82,7 @@ static void an_id_is_random_unless_it_was_given_in_this_process(void)
     ticketing_client_free(given);
 }
 
-int main(void)
+int main()
 {
     RUN(copies_that_get_different_greetings_send_different_ids);
     RUN(a_given_id_is_sent_unchanged);

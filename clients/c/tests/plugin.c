@@ -3,7 +3,7 @@
 
 #include <ticketing.h>
 
-__attribute__((visibility("default"))) void use_a_lock(bool closes);
+[[gnu::visibility("default")]] void use_a_lock(bool closes);
 
 void use_a_lock(bool closes)
 {

@@ -2,7 +2,6 @@
 #include "check.h"
 
 #include <dlfcn.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>

@@ -7,7 +7,7 @@ static void (*join_workers)(void *);
 
 void join_in_library_destructor(void (*join)(void *)) { join_workers = join; }
 
-__attribute__((destructor)) static void destroy_pool(void)
+[[gnu::destructor]] static void destroy_pool()
 {
     if (join_workers)
         join_workers(nullptr);

@@ -28,7 +28,7 @@ static char *unread; /* the rest of the current line */
 
 /* Reading a line. */
 
-static char *next_word(void)
+static char *next_word()
 {
     CHECK(unread != nullptr);
     return strsep(&unread, " ");
@@ -42,9 +42,9 @@ static int64_t parse_number(const char *digits, int base)
     return number;
 }
 
-static int64_t next_number(void) { return parse_number(next_word(), 10); }
+static int64_t next_number() { return parse_number(next_word(), 10); }
 
-static struct tk_call *next_new_call(void)
+static struct tk_call *next_new_call()
 {
     struct call *call = tk_allocate(sizeof *call);
     tk_call_init(&call->core_call);
@@ -54,7 +54,7 @@ static struct tk_call *next_new_call(void)
     return &call->core_call;
 }
 
-static struct call *next_known_call(void)
+static struct call *next_known_call()
 {
     int64_t id = next_number();
     struct call *call = latest_call;
@@ -70,14 +70,14 @@ static struct tk_ticket *ticket_of(const struct call *call)
     return call->core_call.ticket;
 }
 
-static struct channel *next_channel(void)
+static struct channel *next_channel()
 {
     int64_t serial = next_number();
     CHECK(serial == own.serial || serial == scout.serial);
     return serial == own.serial ? &own : &scout;
 }
 
-static struct tk_keys *next_keys(void)
+static struct tk_keys *next_keys()
 {
     ticketing_key given[TICKETING_SET_KEYS_MAX];
     size_t count = 0;
@@ -92,7 +92,7 @@ static struct tk_keys *next_keys(void)
     return keys;
 }
 
-static struct tk_acquire_options next_lease_and_renewal(void)
+static struct tk_acquire_options next_lease_and_renewal()
 {
     struct tk_acquire_options options = {.has_lease = true};
     options.lease_ms = (uint32_t)next_number();
@@ -167,7 +167,7 @@ static void follow_link(struct channel *channel)
     }
 }
 
-static void drain(void)
+static void drain()
 {
     while (!tk_list_is_empty(&core->done)) {
         struct call *call = TK_CONTAINER(core->done.next, struct call, core_call.node);
@@ -190,7 +190,7 @@ static void drain(void)
 
 /* The core's life. */
 
-static void discard_core(void)
+static void discard_core()
 {
     if (core == nullptr)
         return;
@@ -209,7 +209,7 @@ static void discard_core(void)
     free(settings.target.endpoints);
 }
 
-static void on_new(void)
+static void on_new()
 {
     char url[200];
     ticketing_error error;
@@ -230,18 +230,18 @@ static void on_new(void)
 
 /* Calls. */
 
-static void on_open(void) { tk_core_open(core, next_new_call(), now_ns); }
+static void on_open() { tk_core_open(core, next_new_call(), now_ns); }
 
-static void on_close(void) { tk_core_close(core, next_new_call(), now_ns); }
+static void on_close() { tk_core_close(core, next_new_call(), now_ns); }
 
-static void on_ping(void)
+static void on_ping()
 {
     ticketing_error error;
     if (tk_core_ping(core, next_new_call(), now_ns, &error) != TICKETING_OK)
         print_failure(latest_call->id, &error);
 }
 
-static void on_inspect(void)
+static void on_inspect()
 {
     ticketing_error error;
     struct tk_call *call = next_new_call();
@@ -251,7 +251,7 @@ static void on_inspect(void)
     tk_keys_unref(key);
 }
 
-static void on_acquire(void)
+static void on_acquire()
 {
     ticketing_error error;
     struct tk_call *call = next_new_call();
@@ -265,7 +265,7 @@ static void on_acquire(void)
     tk_keys_unref(keys);
 }
 
-static void on_adopt(void)
+static void on_adopt()
 {
     ticketing_error error;
     uint64_t token;
@@ -278,20 +278,20 @@ static void on_adopt(void)
     tk_keys_unref(key);
 }
 
-static void on_release(void)
+static void on_release()
 {
     struct tk_call *call = next_new_call();
     tk_release(ticket_of(next_known_call()), call, now_ns);
 }
 
-static void on_extend(void)
+static void on_extend()
 {
     struct tk_call *call = next_new_call();
     struct tk_ticket *ticket = ticket_of(next_known_call());
     tk_extend(ticket, (uint32_t)next_number(), call, now_ns);
 }
 
-static void on_hand_over(void)
+static void on_hand_over()
 {
     ticketing_error error;
     char reference[TICKETING_REFERENCE_BYTES];
@@ -303,7 +303,7 @@ static void on_hand_over(void)
 }
 
 /* Abandons a call as ticketing_call_free() does. */
-static void on_cancel(void)
+static void on_cancel()
 {
     struct call *call = next_known_call();
     call->is_abandoned = true;
@@ -316,7 +316,7 @@ static void on_cancel(void)
     }
 }
 
-static void on_look(void)
+static void on_look()
 {
     const struct call *call = next_known_call();
     const struct tk_ticket *ticket = ticket_of(call);
@@ -325,7 +325,7 @@ static void on_look(void)
 
 /* The network and the clock. */
 
-static void on_resolved(void)
+static void on_resolved()
 {
     struct tk_name *name = tk_names_get(&core->names, next_word());
     struct tk_addresses found = {.count = 0};
@@ -337,13 +337,13 @@ static void on_resolved(void)
     tk_core_resolved(core, name, &found, nullptr, now_ns);
 }
 
-static void on_not_resolved(void)
+static void on_not_resolved()
 {
     ticketing_error error = tk_error(TICKETING_CONNECTION, "no such name");
     tk_core_resolved(core, tk_names_get(&core->names, next_word()), nullptr, &error, now_ns);
 }
 
-static void on_receive(void)
+static void on_receive()
 {
     struct tk_link *link = next_channel()->link;
     const char *hex = next_word();
@@ -357,13 +357,13 @@ static void on_receive(void)
     free(data);
 }
 
-static void on_cut(void)
+static void on_cut()
 {
     ticketing_error error = tk_error(TICKETING_CONNECTION, "cut");
     tk_core_disconnected(core, next_channel()->link, &error, now_ns);
 }
 
-static void on_write(void) { print_output(&own); }
+static void on_write() { print_output(&own); }
 
 static void tick(int64_t until_ns)
 {
@@ -375,13 +375,13 @@ static void tick(int64_t until_ns)
 }
 
 /* The driver reports neither an opened connection nor a stall, which the core sees in its late alarms. */
-static void ignore(void) {}
+static void ignore() {}
 
 static void apply(const char *verb)
 {
     static const struct {
         const char *verb;
-        void (*handle)(void);
+        void (*handle)();
     } handlers[] = {
         {"tick", ignore},          {"write", on_write},
         {"look", on_look},         {"receive", on_receive},
@@ -421,7 +421,7 @@ static void answer(char *line)
         printf("%" PRId64, tk_next_due(&core->deadlines));
 }
 
-int main(void)
+int main()
 {
     char *row = nullptr;
     size_t room = 0;

@@ -177,7 +177,7 @@ uint64_t extend_frame_lease_ms(const uint8_t *frame) { return tk_get(frame + TIC
 
 const uint8_t *inspect_frame_key(const uint8_t *frame) { return frame + TICKETING_HEADER_BYTES + 8; }
 
-struct tk_call *rig_call(void)
+struct tk_call *rig_call()
 {
     struct tk_call *call = tk_allocate(sizeof *call);
     tk_call_init(call);

@@ -57,7 +57,7 @@ const uint8_t *inspect_frame_key(const uint8_t *frame);
 struct tk_call *rig_acquire(struct rig *rig, const char *key, int64_t lease_ms, int64_t wait_ms, int auto_extend);
 struct tk_call *rig_acquire_limited(struct rig *rig, const char *key, int64_t limit);
 struct tk_call *rig_inspect(struct rig *rig, const char *key);
-struct tk_call *rig_call(void);
+struct tk_call *rig_call();
 /* Frees a completed call and drops its reference to the ticket. */
 void rig_free(struct tk_call *call);
 

@@ -14,10 +14,10 @@ static size_t unhex(char *text)
     return size;
 }
 
-static char *field(void) { return strtok(nullptr, "\t\n"); }
+static char *field() { return strtok(nullptr, "\t\n"); }
 
 /* REQ-URL-SECRETFILE */
-static void secret_files_are_parsed_as_the_spec_says(void)
+static void secret_files_are_parsed_as_the_spec_says()
 {
     FILE *file = fopen(VECTORS "/../secret-files.txt", "r");
     char *line = nullptr;
@@ -44,7 +44,7 @@ static void secret_files_are_parsed_as_the_spec_says(void)
     fclose(file);
 }
 
-int main(void)
+int main()
 {
     RUN(secret_files_are_parsed_as_the_spec_says);
     return 0;

@@ -17,7 +17,7 @@ static char stanza[65536];
 
 static struct bytes bytes_of(const char *name)
 {
-    struct bytes found = {{0}, 0};
+    struct bytes found = {};
     char wanted[80];
     snprintf(wanted, sizeof wanted, "\n%s: ", name);
     const char *at = strstr(stanza, wanted);
@@ -40,7 +40,7 @@ static unsigned long long number_of(const char *name)
 
 static bool has(const char *line) { return strstr(stanza, line) != nullptr; }
 
-static void check_hash(void)
+static void check_hash()
 {
     struct bytes expected = bytes_of("result");
     uint8_t digest[TK_SHA256_BYTES];
@@ -70,7 +70,7 @@ static void check_hash(void)
     CHECK(memcmp(digest, expected.data, expected.size) == 0);
 }
 
-static void check_reply(void)
+static void check_reply()
 {
     struct bytes wire = bytes_of("wire");
     char why[100];
@@ -89,7 +89,7 @@ static void check_reply(void)
     }
 }
 
-static void check_malformed(void)
+static void check_malformed()
 {
     struct bytes wire = bytes_of("wire");
     char why[100];
@@ -107,7 +107,7 @@ static void check_malformed(void)
     }
 }
 
-static void each_vector(const char *name, void (*check)(void))
+static void each_vector(const char *name, void (*check)())
 {
     char path[500], line[LINE_BYTES];
     int count = 0;
@@ -130,7 +130,7 @@ static void each_vector(const char *name, void (*check)(void))
     CHECK(count > 10);
 }
 
-int main(void)
+int main()
 {
     each_vector("v5-hashes.vec", check_hash);
     each_vector("v5-server.vec", check_reply);

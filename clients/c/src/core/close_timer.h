@@ -2,7 +2,6 @@
 #ifndef TICKETING_CLOSE_TIMER_H
 #define TICKETING_CLOSE_TIMER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Counts the time in short ticks, because only a late timer shows a stall. */

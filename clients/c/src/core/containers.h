@@ -2,7 +2,6 @@
 #ifndef TICKETING_CONTAINERS_H
 #define TICKETING_CONTAINERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -94,8 +94,7 @@ void tk_call_init(struct tk_call *call);
 void tk_call_complete(struct tk_core *core, struct tk_call *call, struct tk_ticket *ticket,
                       const ticketing_error *error);
 void tk_calls_complete(struct tk_core *core, struct tk_list *calls, const ticketing_error *error);
-void tk_log(struct tk_core *core, ticketing_log_level level, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void tk_log(struct tk_core *core, ticketing_log_level level, const char *format, ...);
 /* Logs a warning that must not go unseen. If the program has no logger, it is for standard error. */
 void tk_warn_always(struct tk_core *core, const char *text);
 void tk_notify(struct tk_core *core, ticketing_event event, struct tk_keys *keys);
@@ -103,7 +102,7 @@ void tk_notice_free(struct tk_notice *notice);
 
 /* Errors. */
 
-ticketing_error tk_error(ticketing_status status, const char *format, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] ticketing_error tk_error(ticketing_status status, const char *format, ...);
 /* Makes text safe to display by replacing everything except printable ASCII with `?`. */
 void tk_sanitise(char *text);
 

@@ -2,7 +2,6 @@
 #ifndef TICKETING_SILENCE_H
 #define TICKETING_SILENCE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum tk_silence_action { TK_SILENCE_WAIT, TK_SILENCE_PING, TK_SILENCE_SCOUT, TK_SILENCE_DEAD };

@@ -226,7 +226,7 @@ static ticketing_status parse_trimmed(const char *url, struct tk_target *target,
 {
     const char *colon = strstr(url, "://");
     size_t scheme = colon ? (size_t)(colon - url) : 0;
-    *target = (struct tk_target){0};
+    *target = (struct tk_target){};
     if (begins_with_quote(url))
         return REFUSE("the URL is in quotes: remove them");
     target->tls = scheme == 10 && strncasecmp(url, "ticketings", scheme) == 0;

@@ -43,7 +43,7 @@ static void index_held_keys(struct tk_core *core, int64_t now_ns)
         key_count += tickets[i]->keys->count;
     free(waits->held.buckets);
     free(waits->held_keys);
-    waits->held = (struct tk_table){0};
+    waits->held = (struct tk_table){};
     waits->indexed_ns = now_ns;
     struct tk_held_key *key = waits->held_keys = tk_allocate((key_count + 1) * sizeof *key);
     for (size_t i = count; i-- > 0;) { /* The oldest holder of a key ends up first. */

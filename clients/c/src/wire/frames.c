@@ -81,9 +81,9 @@ struct tk_reply tk_parse_reply(const uint8_t *frame)
     return reply;
 }
 
-_Static_assert(TICKETING_LISTED_MAX == TICKETING_INSPECT_HOLDERS_MAX &&
-                   TICKETING_LABEL_BYTES > TICKETING_LABEL_BYTES_MAX,
-               "the public structs must hold every holders frame");
+static_assert(TICKETING_LISTED_MAX == TICKETING_INSPECT_HOLDERS_MAX &&
+                  TICKETING_LABEL_BYTES > TICKETING_LABEL_BYTES_MAX,
+              "the public structs must hold every holders frame");
 
 const char *tk_parse_holders(const struct tk_reply *reply, ticketing_inspection *inspection)
 {
@@ -131,7 +131,7 @@ const char *tk_reply_fault(const struct tk_reply *reply)
     case TICKETING_REPLY_ERROR:
         return tk_wire_error_name(reply->code) ? nullptr : "an unknown error code";
     case TICKETING_REPLY_HOLDERS:
-        return tk_parse_holders(reply, &(ticketing_inspection){0});
+        return tk_parse_holders(reply, &(ticketing_inspection){});
     }
     return nullptr;
 }
@@ -185,7 +185,7 @@ static const struct row rows[] = {TICKETING_WIRE_ERRORS(ROW)};
 
 static const struct row *row_of(uint8_t code)
 {
-    static const struct row none = {0};
+    static const struct row none = {};
     return code < sizeof rows / sizeof rows[0] ? &rows[code] : &none;
 }
 

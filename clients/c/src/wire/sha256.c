@@ -72,7 +72,7 @@ struct sha256 {
 };
 
 static const struct sha256 beginning = {
-    {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}, {0}, 0};
+    {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19}, {}, 0};
 
 static void add(struct sha256 *sha, const void *data, size_t size)
 {
@@ -119,7 +119,7 @@ static void hash_with_padded_key(const uint8_t *key, uint8_t pad, const void *da
 
 static void own_hmac(const void *key, size_t key_size, const void *data, size_t size, uint8_t digest[TK_SHA256_BYTES])
 {
-    uint8_t block[BLOCK_BYTES] = {0};
+    uint8_t block[BLOCK_BYTES] = {};
     if (key_size > sizeof block)
         own_sha256(key, key_size, block);
     else if (key_size > 0)

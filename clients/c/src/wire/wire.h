@@ -8,7 +8,6 @@
 #include "constants_gen.h"
 #include "ticketing.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
