@@ -12,6 +12,7 @@ import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -148,9 +149,7 @@ public final class Main {
             socketsBefore = sockets();
         }
         FutureTask<Answer> task = new FutureTask<>(() -> runCommand(verb, fields));
-        Running running = new Running(task, new Thread(task, "verb-" + verb));
-        running.thread.setDaemon(true);
-        running.thread.start();
+        Running running = new Running(task, startDaemon("verb-" + verb, task));
         if (fields.has("cancel_after_ms")) {
             cancelAfter(running, fields.number("cancel_after_ms"));
         }
@@ -178,21 +177,22 @@ public final class Main {
         };
     }
 
+    private static Thread startDaemon(String name, Runnable body) {
+        return Thread.ofPlatform().name(name).daemon().start(body);
+    }
+
     private static void cancelAfter(Running running, long afterMs) {
-        Thread timer =
-                new Thread(
-                        () -> {
-                            try {
-                                running.task.get(afterMs, TimeUnit.MILLISECONDS);
-                            } catch (TimeoutException e) {
-                                running.thread.interrupt();
-                            } catch (Exception e) {
-                                throw new IllegalStateException(e);
-                            }
-                        },
-                        "verb-timer");
-        timer.setDaemon(true);
-        timer.start();
+        startDaemon(
+                "verb-timer",
+                () -> {
+                    try {
+                        running.task.get(afterMs, TimeUnit.MILLISECONDS);
+                    } catch (TimeoutException e) {
+                        running.thread.interrupt();
+                    } catch (Exception e) {
+                        throw new IllegalStateException(e);
+                    }
+                });
     }
 
     private Answer runCommand(String verb, Fields fields) {
@@ -227,17 +227,13 @@ public final class Main {
         long deadlineNs = System.nanoTime() + TimeUnit.SECONDS.toNanos(seconds);
         List<Thread> ending = new ArrayList<>();
         for (TicketingClient client : verbs.forgetAll()) {
-            Thread closing = new Thread(client::close, "verb-close");
-            closing.setDaemon(true);
-            closing.start();
-            ending.add(closing);
+            ending.add(startDaemon("verb-close", client::close));
         }
         started.forEach(running -> ending.add(running.thread));
         started.clear();
         named.clear();
         for (Thread thread : ending) {
-            thread.join(Math.max(1, (deadlineNs - System.nanoTime()) / 1_000_000));
-            if (thread.isAlive()) {
+            if (!thread.join(Duration.ofNanos(deadlineNs - System.nanoTime()))) {
                 return Answer.fail(thread.getName() + " did not end");
             }
         }

@@ -87,12 +87,10 @@ class StressTest {
         try (TicketingClient client = server.client().build()) {
             for (int round = 0; round < 500; round++) {
                 Ticket holder = client.acquire("cancel");
-                Thread waiter = new Thread(() -> acquireAndRelease(client));
-                waiter.start();
+                Thread waiter = Thread.ofPlatform().start(() -> acquireAndRelease(client));
                 var future = client.acquireAsync("cancel");
                 client.ping();
-                Thread releasing = new Thread(holder::release);
-                releasing.start();
+                Thread releasing = Thread.ofPlatform().start(holder::release);
                 if (round % 2 == 0) {
                     releasing.join();
                 }
@@ -131,16 +129,16 @@ class StressTest {
             Ticket first = holder.acquire("queue", options);
             AtomicInteger settled = new AtomicInteger();
             Thread killer =
-                    new Thread(() -> {
-                        try {
-                            server.expectWaiters(100);
-                            server.kill();
-                            server.restart();
-                        } catch (Exception e) {
-                            throw new AssertionError(e);
-                        }
-                    });
-            killer.start();
+                    Thread.ofPlatform()
+                            .start(() -> {
+                                try {
+                                    server.expectWaiters(100);
+                                    server.kill();
+                                    server.restart();
+                                } catch (Exception e) {
+                                    throw new AssertionError(e);
+                                }
+                            });
             each(
                     100,
                     number -> {

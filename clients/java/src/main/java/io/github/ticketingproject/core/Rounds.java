@@ -4,7 +4,6 @@ import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.wire.ConstantsGen;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -122,8 +121,7 @@ final class Rounds {
         if (places.size() > 1) {
             withSeveralAddresses.add(endpoint);
         }
-        Collections.reverse(places);
-        places.forEach(queue::addFirst);
+        places.reversed().forEach(queue::addFirst);
     }
 
     boolean hasFurtherAddresses(Endpoint endpoint) {

@@ -1,8 +1,7 @@
 package io.github.ticketingproject.core;
 
 import io.github.ticketingproject.wire.ConstantsGen;
-import java.net.InetAddress;
-import java.net.UnknownHostException;
+import java.net.Inet6Address;
 import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.charset.StandardCharsets;
@@ -133,9 +132,9 @@ public final class Urls {
 
     private static boolean isIpv6(String text) {
         try {
-            InetAddress.getByName("[" + text + "]"); // The brackets prevent a DNS lookup.
+            Inet6Address.ofLiteral(text);
             return true;
-        } catch (UnknownHostException e) {
+        } catch (IllegalArgumentException e) {
             return false;
         }
     }

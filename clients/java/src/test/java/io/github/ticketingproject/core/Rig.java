@@ -225,7 +225,7 @@ final class Rig implements Effects {
     void run(long ms) {
         long endNs = nowNs + ms * MS;
         while (nowNs < endNs) {
-            nowNs = Math.max(nowNs, Math.min(core.nextNs(), endNs));
+            nowNs = Math.clamp(core.nextNs(), nowNs, endNs);
             core.onTime(nowNs);
         }
     }

@@ -92,8 +92,7 @@ class SpringShutdownTest {
             initiator.start();
             leads.await();
             initiator.stop();
-            Thread closing = new Thread(context::close);
-            closing.start();
+            Thread closing = Thread.ofPlatform().start(context::close);
             closing.join(Math.min(UNIT.toMillis(), 2_000));
             mayStop.release();
             closing.join();
