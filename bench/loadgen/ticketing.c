@@ -149,7 +149,8 @@ static bool open_connection(struct connection *connection, const struct options 
     return welcome[0] <= 1;
 }
 
-static size_t put_acquire(const struct connection *, struct slot *slot, uint32_t lease_ms, uint8_t *out)
+static size_t put_acquire(const struct connection *, struct slot *slot, uint32_t lease_ms,
+                          uint8_t *out)
 {
     uint8_t *start = out;
     *out++ = 'A';
@@ -204,7 +205,8 @@ static size_t put_ping(uint8_t *out)
     fail_reply("op '%c' with %zu bytes of body", data[0], body_bytes);
 }
 
-static size_t take_reply(struct connection *, const uint8_t *data, size_t bytes, struct reply *reply)
+static size_t take_reply(struct connection *, const uint8_t *data, size_t bytes,
+                         struct reply *reply)
 {
     if (bytes < HEADER_BYTES)
         return 0;
