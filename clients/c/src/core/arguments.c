@@ -6,6 +6,7 @@
 #include "core.h"
 
 #include <inttypes.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -249,11 +250,8 @@ ticketing_status tk_parse_reference(const char *reference, uint64_t *token, stru
     const char *at = reference;
     bool fits = true;
     *token = 0;
-    for (; *at >= '0' && *at <= '9'; at++) {
-        uint64_t digit = (uint64_t)(*at - '0');
-        fits &= *token <= (UINT64_MAX - digit) / 10;
-        *token = *token * 10 + digit;
-    }
+    for (; *at >= '0' && *at <= '9'; at++)
+        fits &= !ckd_mul(token, *token, 10) && !ckd_add(token, *token, *at - '0');
     ticketing_key found = {bytes, fits && *token && *at == ':' ? unescape(at + 1, bytes) : 0};
     if (found.size == 0)
         return REFUSE(error, "the reference did not come from hand_over: <token>:<key>");
