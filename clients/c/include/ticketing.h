@@ -32,6 +32,13 @@ extern "C" {
 #define TICKETING_API
 #endif
 
+/** Marks the calls whose status says whether you hold the lock. From C23 and C++17 on, ignoring it gives a warning. */
+#if (defined(__STDC_VERSION__) && __STDC_VERSION__ >= 202311L) || (defined(__cplusplus) && __cplusplus >= 201703L)
+#define TICKETING_NODISCARD [[nodiscard]]
+#else
+#define TICKETING_NODISCARD
+#endif
+
 /** The version of this library. */
 #define TICKETING_VERSION "1.1.0"
 
@@ -75,10 +82,12 @@ TICKETING_API ticketing_status ticketing_client_new(const char *url, const ticke
  * Acquires a key, waiting if necessary, and returns a ticket. Free the ticket with
  * ticketing_ticket_free().
  */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_acquire(ticketing_client *client, const char *key,
                                                  const ticketing_acquire_options *options, ticketing_ticket **ticket,
                                                  ticketing_error *error);
 /** Acquires a key without waiting. Returns TICKETING_HELD if the key is already held. */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_try_acquire(ticketing_client *client, const char *key,
                                                      const ticketing_acquire_options *options,
                                                      ticketing_ticket **ticket, ticketing_error *error);
@@ -86,10 +95,12 @@ TICKETING_API ticketing_status ticketing_try_acquire(ticketing_client *client, c
  * Atomically acquires up to 16 keys as a single ticket. Requests for overlapping sets of keys never
  * deadlock. Keys may contain arbitrary bytes.
  */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_acquire_set(ticketing_client *client, const ticketing_key *keys, size_t count,
                                                      const ticketing_acquire_options *options,
                                                      ticketing_ticket **ticket, ticketing_error *error);
 /** Like ticketing_acquire_set(), but does not wait for the keys. */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_try_acquire_set(ticketing_client *client, const ticketing_key *keys,
                                                          size_t count, const ticketing_acquire_options *options,
                                                          ticketing_ticket **ticket, ticketing_error *error);
@@ -98,6 +109,7 @@ TICKETING_API ticketing_status ticketing_try_acquire_set(ticketing_client *clien
  * called on `canceller`, which may be NULL. The client removes a cancelled call's waiter or ticket
  * as soon as it reaches the server.
  */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_acquire_cancellable(ticketing_client *client, const ticketing_key *keys,
                                                              size_t count, const ticketing_acquire_options *options,
                                                              const ticketing_canceller *canceller,
@@ -109,10 +121,12 @@ TICKETING_API ticketing_status ticketing_acquire_cancellable(ticketing_client *c
  * Requests are granted in order of arrival. If the holders' limits differ, the smallest applies.
  * Returns TICKETING_INVALID_ARGUMENT for any other limit.
  */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_acquire_limited(ticketing_client *client, const char *key, int64_t limit,
                                                          const ticketing_acquire_options *options,
                                                          ticketing_ticket **ticket, ticketing_error *error);
 /** Like ticketing_acquire_limited(), but returns TICKETING_HELD instead of waiting. */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_try_acquire_limited(ticketing_client *client, const char *key, int64_t limit,
                                                              const ticketing_acquire_options *options,
                                                              ticketing_ticket **ticket, ticketing_error *error);
@@ -120,6 +134,7 @@ TICKETING_API ticketing_status ticketing_try_acquire_limited(ticketing_client *c
  * Like ticketing_acquire_limited(), for a key of arbitrary bytes, and with a canceller that may be
  * NULL. See ticketing_acquire_cancellable().
  */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_acquire_limited_cancellable(ticketing_client *client, ticketing_key key,
                                                                      int64_t limit,
                                                                      const ticketing_acquire_options *options,
@@ -132,6 +147,7 @@ TICKETING_API void ticketing_cancel(ticketing_canceller *canceller);
 /** Frees a canceller that no call or signal handler uses any more. Does nothing if it is NULL. */
 TICKETING_API void ticketing_canceller_free(ticketing_canceller *canceller);
 /** Takes over a ticket that another client handed over. The `wait_ms` option is ignored. */
+TICKETING_NODISCARD
 TICKETING_API ticketing_status ticketing_adopt(ticketing_client *client, const char *reference,
                                                const ticketing_acquire_options *options, ticketing_ticket **ticket,
                                                ticketing_error *error);

@@ -18,6 +18,14 @@ target_compile_definitions(replayer PRIVATE _GNU_SOURCE)
 add_test(NAME discarded_tickets
          COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 5" sh ${CMAKE_CXX_COMPILER} -std=c++23
                  -fsyntax-only -I${PROJECT_SOURCE_DIR}/include ${CMAKE_CURRENT_SOURCE_DIR}/discarded_tickets.cpp)
+add_test(NAME ignored_statuses
+         COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 9" sh ${CMAKE_C_COMPILER} -std=c23
+                 -fsyntax-only -I${PROJECT_SOURCE_DIR}/include ${CMAKE_CURRENT_SOURCE_DIR}/ignored_statuses.c)
+# Programs compile ticketing.h and the examples with their own C standard.
+add_test(NAME older_c
+         COMMAND ${CMAKE_C_COMPILER} -std=c99 -pedantic -Wall -Wextra -Werror -fsyntax-only -Iinclude
+                 examples/quickstart.c examples/event_loop.c
+         WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
 
 # libFuzzer requires clang.
 if(CMAKE_C_COMPILER_ID MATCHES Clang)

@@ -185,7 +185,7 @@ TEST(cancelled_threads_leave_no_waiter_or_ticket)
     Ticket held = client.acquire("k", fixed_lease(1h));
     auto acquire = [](void *given) -> void * {
         ticketing_ticket *ticket;
-        ticketing_acquire(static_cast<ticketing_client *>(given), "k", nullptr, &ticket, nullptr);
+        (void)ticketing_acquire(static_cast<ticketing_client *>(given), "k", nullptr, &ticket, nullptr);
         return nullptr;
     };
     auto run = [](void *given) -> void * {
