@@ -143,48 +143,48 @@ final class Codec {
     }
 
     private static Answer describe(Reply reply) throws Malformed {
-        switch (reply.op()) {
-            case REPLY_WELCOME:
+        return switch (reply.op()) {
+            case REPLY_WELCOME -> {
                 Checks.welcome(reply.code(), reply.keepaliveS());
-                return Answer.ok()
+                yield Answer.ok()
                         .with("frame", "welcome")
                         .with("role", reply.code())
                         .with("keepalive_s", reply.keepaliveS())
                         .with("fingerprint", reply.fingerprint())
                         .with("proof", reply.proof())
                         .with("leader", reply.tail());
-            case REPLY_LEADER:
-                return Answer.ok().with("frame", "leader").with("leader", reply.tail());
-            case REPLY_DROPPED:
+            }
+            case REPLY_LEADER -> Answer.ok().with("frame", "leader").with("leader", reply.tail());
+            case REPLY_DROPPED -> {
                 Checks.dropReason(reply.code());
-                return Answer.ok()
+                yield Answer.ok()
                         .with("frame", "dropped")
                         .with("token", reply.token())
                         .with("reason", reply.code());
-            case REPLY_ERROR:
+            }
+            case REPLY_ERROR -> {
                 Checks.errorCode(reply.code());
-                return replyAnswer("error", reply)
+                yield replyAnswer("error", reply)
                         .with("code", reply.code())
                         .with("text", reply.tail());
-            case REPLY_GRANTED:
-                return replyAnswer("granted", reply)
-                        .with("token", reply.token())
-                        .with("waited_ms", reply.ms());
-            case REPLY_EXTENDED:
-                return replyAnswer("extended", reply).with("lease_ms", reply.ms());
-            case REPLY_HOLDERS:
+            }
+            case REPLY_GRANTED ->
+                    replyAnswer("granted", reply)
+                            .with("token", reply.token())
+                            .with("waited_ms", reply.ms());
+            case REPLY_EXTENDED -> replyAnswer("extended", reply).with("lease_ms", reply.ms());
+            case REPLY_HOLDERS -> {
                 byte[] tail = reply.tail();
                 Inspection seen = Holders.read(tail);
-                return replyAnswer("holders", reply)
+                yield replyAnswer("holders", reply)
                         .with("holders", seen.holderCount())
                         .with("waiters", seen.waiterCount())
                         .with("paused_ms", seen.pausedFor().toMillis())
                         .with("oldest", Arrays.copyOfRange(tail, 3 * Integer.BYTES, tail.length));
-            case REPLY_PING:
-                return Answer.ok().with("frame", "ping").with("echo", reply.id());
-            default:
-                return replyAnswer(PLAIN.get(reply.op()), reply);
-        }
+            }
+            case REPLY_PING -> Answer.ok().with("frame", "ping").with("echo", reply.id());
+            default -> replyAnswer(PLAIN.get(reply.op()), reply);
+        };
     }
 
     private static Answer replyAnswer(String frame, Reply reply) {

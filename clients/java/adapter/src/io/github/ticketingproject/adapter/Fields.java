@@ -81,12 +81,11 @@ public final class Fields {
 
     /** Formats a field value for a response to the harness. */
     static String show(Object value) {
-        if (value instanceof byte[] bytes) {
-            return "x:" + HexFormat.of().formatHex(bytes);
-        }
-        if (value instanceof List<?> items) {
-            return items.stream().map(Fields::show).collect(Collectors.joining(","));
-        }
-        return value instanceof Long number ? Long.toUnsignedString(number) : value.toString();
+        return switch (value) {
+            case byte[] bytes -> "x:" + HexFormat.of().formatHex(bytes);
+            case List<?> items -> items.stream().map(Fields::show).collect(Collectors.joining(","));
+            case Long number -> Long.toUnsignedString(number);
+            default -> value.toString();
+        };
     }
 }

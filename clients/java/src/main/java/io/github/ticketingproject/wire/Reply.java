@@ -32,27 +32,21 @@ public record Reply(
 
     /** Parses the body of a frame whose length has already been validated. */
     static Reply read(byte op, ByteBuffer body) {
-        switch (op) {
-            case REPLY_WELCOME:
+        return switch (op) {
+            case REPLY_WELCOME -> {
                 int role = body.get() & 0xFF;
                 int keepaliveS = body.getShort() & 0xFFFF;
                 byte[] fingerprint = take(body, FINGERPRINT_BYTES);
-                return welcome(role, keepaliveS, fingerprint, take(body, PROOF_BYTES), rest(body));
-            case REPLY_LEADER:
-                return of(op, 0, 0, 0, 0, rest(body));
-            case REPLY_DROPPED:
-                return of(op, 0, body.getLong(), 0, body.get() & 0xFF, NONE);
-            case REPLY_ERROR:
-                return of(op, body.getLong(), 0, 0, body.get() & 0xFF, rest(body));
-            case REPLY_GRANTED:
-                return of(op, body.getLong(), body.getLong(), unsigned(body), 0, NONE);
-            case REPLY_HOLDERS:
-                return of(op, body.getLong(), 0, 0, 0, rest(body));
-            case REPLY_EXTENDED:
-                return of(op, body.getLong(), 0, unsigned(body), 0, NONE);
-            default:
-                return of(op, body.getLong(), 0, 0, 0, NONE);
-        }
+                yield welcome(role, keepaliveS, fingerprint, take(body, PROOF_BYTES), rest(body));
+            }
+            case REPLY_LEADER -> of(op, 0, 0, 0, 0, rest(body));
+            case REPLY_DROPPED -> of(op, 0, body.getLong(), 0, body.get() & 0xFF, NONE);
+            case REPLY_ERROR -> of(op, body.getLong(), 0, 0, body.get() & 0xFF, rest(body));
+            case REPLY_GRANTED -> of(op, body.getLong(), body.getLong(), unsigned(body), 0, NONE);
+            case REPLY_HOLDERS -> of(op, body.getLong(), 0, 0, 0, rest(body));
+            case REPLY_EXTENDED -> of(op, body.getLong(), 0, unsigned(body), 0, NONE);
+            default -> of(op, body.getLong(), 0, 0, 0, NONE);
+        };
     }
 
     public static Reply welcome(

@@ -68,12 +68,11 @@ final class ReplayedEffects implements Effects {
 
     @Override
     public void event(Event event) {
-        if (event instanceof Event.Lost lost) {
-            add("event", "lost", lost.token(), lost.reason());
-        } else if (event instanceof Event.TimedOut) {
-            add("event", "timed_out");
-        } else {
-            add("event", event.getClass().getSimpleName().toLowerCase(Locale.ROOT));
+        switch (event) {
+            case Event.Lost(_, long token, LostReason reason) ->
+                    add("event", "lost", token, reason);
+            case Event.TimedOut _ -> add("event", "timed_out");
+            default -> add("event", event.getClass().getSimpleName().toLowerCase(Locale.ROOT));
         }
     }
 

@@ -197,9 +197,12 @@ final class Rig implements Effects {
         for (Number field : fields) {
             byte[] bytes = Proofs.bytesOf(field.longValue());
             int size =
-                    field instanceof Byte
-                            ? 1
-                            : field instanceof Short ? 2 : field instanceof Integer ? 4 : 8;
+                    switch (field) {
+                        case Byte _ -> 1;
+                        case Short _ -> 2;
+                        case Integer _ -> 4;
+                        default -> 8;
+                    };
             body.write(bytes, 8 - size, size);
         }
         reply(serial, op, body.toByteArray());

@@ -37,14 +37,12 @@ public final class TicketingMetrics implements Consumer<Event> {
 
     @Override
     public void accept(Event event) {
-        if (event instanceof Event.Granted grant) {
-            granted.record(grant.waited());
-        } else if (event instanceof Event.TimedOut timeout) {
-            timedOut.record(timeout.waited());
-        } else if (event instanceof Event.Released release) {
-            held.record(release.held());
-        } else if (event instanceof Event.Lost loss) {
-            lost.get(loss.reason()).increment();
+        switch (event) {
+            case Event.Granted grant -> granted.record(grant.waited());
+            case Event.TimedOut timeout -> timedOut.record(timeout.waited());
+            case Event.Released release -> held.record(release.held());
+            case Event.Lost loss -> lost.get(loss.reason()).increment();
+            case null, default -> {}
         }
     }
 }
