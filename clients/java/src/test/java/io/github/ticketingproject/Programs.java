@@ -60,6 +60,7 @@ final class Programs {
             case "full-heap" -> fullHeap(client);
             case "full-direct-memory" -> fullDirectMemory(client);
             case "descriptors" -> descriptors(arguments[1]);
+            case "virtual-threads" -> VirtualThreads.run(arguments[1]);
             case "ping" -> {
                 client.ping();
                 System.out.println("answered");

@@ -6,7 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.io.File;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -185,35 +184,5 @@ class StressTest {
         return Thread.getAllStackTraces().keySet().stream()
                 .filter(thread -> thread.getName().startsWith("ticketing-"))
                 .count();
-    }
-
-    /**
-     * Tests that a waiting call does not pin its carrier thread. Ten thousand virtual threads share
-     * one carrier, so pinning it would stall them all.
-     */
-    @Test
-    void tenThousandVirtualThreadsDoNotPinTheirCarrier() throws Exception {
-        Path java = Path.of(System.getProperty("java.home"), "bin", "java");
-        Process process =
-                new ProcessBuilder(
-                                java.toString(),
-                                "-Djdk.virtualThreadScheduler.parallelism=1",
-                                "-Djdk.virtualThreadScheduler.maxPoolSize=1",
-                                "-cp",
-                                System.getProperty("java.class.path"),
-                                VirtualThreads.class.getName(),
-                                TestServer.shared().url())
-                        .redirectError(ProcessBuilder.Redirect.INHERIT)
-                        .start();
-        String printed;
-        try {
-            assertTrue(
-                    process.waitFor(TestServer.PATIENCE_S, TimeUnit.SECONDS),
-                    "a carrier is pinned");
-            printed = new String(process.getInputStream().readAllBytes());
-        } finally {
-            process.destroyForcibly();
-        }
-        assertEquals("10000", printed.strip());
     }
 }

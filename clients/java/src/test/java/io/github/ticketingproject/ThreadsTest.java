@@ -9,7 +9,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
 
-/** Tests the client's internal threads. */
+/** Tests the client's internal threads, and callers on virtual threads. */
 class ThreadsTest {
     @Test
     void threadsInheritNothingFromTheCaller() throws Exception {
@@ -50,5 +50,17 @@ class ThreadsTest {
         hook.offer(new Event.Connected("second"));
         assertTrue(events.await(TestServer.PATIENCE_S, TimeUnit.SECONDS));
         hook.end();
+    }
+
+    /** The threads share one carrier, so a waiting call that pinned it would stall them all. */
+    @Test
+    void tenThousandVirtualThreadsDoNotPinTheirCarrier() throws Exception {
+        String printed =
+                Programs.run(
+                        "virtual-threads",
+                        TestServer.shared().url(),
+                        "-Djdk.virtualThreadScheduler.parallelism=1",
+                        "-Djdk.virtualThreadScheduler.maxPoolSize=1");
+        assertEquals("10000", printed);
     }
 }

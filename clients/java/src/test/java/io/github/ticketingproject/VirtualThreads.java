@@ -2,22 +2,20 @@ package io.github.ticketingproject;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
-/**
- * A test program that starts 10,000 virtual threads. {@link StressTest} runs it in a JVM with one
- * carrier thread.
- */
+/** One of the {@link Programs}. It counts to 10,000 under locks, on as many virtual threads. */
 final class VirtualThreads {
     private VirtualThreads() {}
 
-    public static void main(String[] arguments) throws Exception {
+    static void run(String url) throws Exception {
         int[] counts = new int[100];
         ExecutorService executor = Executors.newVirtualThreadPerTaskExecutor();
-        ClientBuilder builder = TicketingClient.builder().url(arguments[0]);
+        ClientBuilder builder = TicketingClient.builder().url(url);
         SilentLogger log = new SilentLogger();
         try (TicketingClient client = builder.logger(log).build()) {
             Ticket watched = client.acquire("virtual-watched");
@@ -46,11 +44,7 @@ final class VirtualThreads {
             watched.release();
             watching.get();
         }
-        int sum = 0;
-        for (int count : counts) {
-            sum += count;
-        }
-        System.out.println(log.count("disconnected") == 0 ? sum : log.lines);
-        System.exit(0);
+        System.out.println(
+                log.count("disconnected") == 0 ? Arrays.stream(counts).sum() : log.lines);
     }
 }
