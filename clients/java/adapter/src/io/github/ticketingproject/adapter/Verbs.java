@@ -155,7 +155,7 @@ final class Verbs {
                 fields.has("keys") ? fields.list("keys") : List.of(fields.bytes("key"));
         boolean isText = fields.flag("text") || given.stream().allMatch(Verbs::isText);
         if (fields.flag("try") && fields.has("key") && isText) {
-            Ticket ticket = api.tryAcquire(client, text(given.get(0)), fields);
+            Ticket ticket = api.tryAcquire(client, text(given.getFirst()), fields);
             if (ticket == null) {
                 throw new TicketingException(Kind.HELD, "an empty result");
             }
@@ -170,7 +170,7 @@ final class Verbs {
         List<String> texts = given.stream().map(Verbs::text).toList();
         return fields.has("keys")
                 ? api.acquireSet(client, texts, fields)
-                : api.acquire(client, texts.get(0), fields);
+                : api.acquire(client, texts.getFirst(), fields);
     }
 
     private static boolean isText(byte[] bytes) {
@@ -304,7 +304,7 @@ final class Verbs {
     private static Answer describe(Ticket ticket) {
         List<byte[]> keys = ticket.rawKeys().stream().map(Key::toBytes).toList();
         return Answer.ok()
-                .with("key", keys.get(0))
+                .with("key", keys.getFirst())
                 .with("keys", keys)
                 .with("token", ticket.token())
                 .with("remaining_ms", ticket.remaining().toMillis())

@@ -96,7 +96,7 @@ class ContractTest {
         Inspection seen = client.inspectAsync("readers").get();
         assertEquals(17, seen.holderCount());
         assertEquals(16, seen.holders().size());
-        assertEquals(readers.get(0).token(), seen.holders().get(0).token());
+        assertEquals(readers.getFirst().token(), seen.holders().getFirst().token());
         readers.forEach(Ticket::release);
     }
 

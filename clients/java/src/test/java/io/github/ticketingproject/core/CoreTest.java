@@ -139,7 +139,7 @@ class CoreTest {
         rig.loseConnection();
         rig.pass(100);
         rig.welcome();
-        assertEquals(List.of(before.get(0), "X 3 7 30000 k"), rig.sent());
+        assertEquals(List.of(before.getFirst(), "X 3 7 30000 k"), rig.sent());
     }
 
     /**
@@ -186,7 +186,7 @@ class CoreTest {
         assertEquals(before + 1, rig.attempts().size());
         rig.welcome();
         List<String> sent = rig.sent();
-        assertTrue(sent.size() == 1 && sent.get(0).matches("R \\d+ 7 k"), sent.toString());
+        assertTrue(sent.size() == 1 && sent.getFirst().matches("R \\d+ 7 k"), sent.toString());
         assertFalse(closed.isSettled);
         rig.run(1_000);
         assertTrue(closed.isSettled);
@@ -216,7 +216,7 @@ class CoreTest {
         assertEquals(List.of(), rig.warnings());
         rig.pass(1);
         assertEquals(1, rig.warnings().size());
-        assertTrue(rig.warnings().get(0).contains("holds itself"));
+        assertTrue(rig.warnings().getFirst().contains("holds itself"));
     }
 
     /** REQ-CONNECT-ADDRESSES REQ-URL-RESOLVE */

@@ -134,7 +134,7 @@ class ShedLockMinimumHoldTest {
                     throw new UnsupportedOperationException();
                 });
         lock.unlock();
-        assertThat(other.inspect(KEY).holders().get(0).remaining())
+        assertThat(other.inspect(KEY).holders().getFirst().remaining())
                 .isBetween(Duration.ofMinutes(5), TEN_MINUTES.plusMillis(500));
     }
 }

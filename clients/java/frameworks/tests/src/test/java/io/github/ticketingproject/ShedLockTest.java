@@ -40,7 +40,7 @@ class ShedLockTest {
     }
 
     private Duration remaining() throws Exception {
-        return other.inspect(name).holders().get(0).remaining();
+        return other.inspect(name).holders().getFirst().remaining();
     }
 
     @Test

@@ -107,7 +107,8 @@ class SpringBootTest {
                     assertThat(health.getStatus()).isEqualTo(Status.UP);
                     TicketingClient client = context.getBean(TicketingClient.class);
                     Ticket ticket = client.acquire("metrics");
-                    assertThat(client.inspect("metrics").holders().get(0).name()).isEqualTo("請求 1");
+                    assertThat(client.inspect("metrics").holders().getFirst().name())
+                            .isEqualTo("請求 1");
                     client.tryAcquire("metrics", Duration.ofMillis(1));
                     ticket.release();
                     MeterRegistry meters = context.getBean(MeterRegistry.class);

@@ -62,7 +62,8 @@ class SpringIntegrationTest {
         assertThatThrownBy(elsewhere(lock::ticket)::get)
                 .hasCauseInstanceOf(IllegalMonitorStateException.class);
         lock.unlock();
-        assertThat(other.inspect(name).holders().get(0).token()).isEqualTo(lock.ticket().token());
+        assertThat(other.inspect(name).holders().getFirst().token())
+                .isEqualTo(lock.ticket().token());
         lock.unlock();
         assertThat(other.inspect(name).holderCount()).isZero();
         assertThatThrownBy(lock::unlock).isInstanceOf(IllegalMonitorStateException.class);

@@ -110,7 +110,7 @@ class SpringReactorTest {
     @Test
     void aLossIsAnError() {
         FakeClient fake = new FakeClient();
-        Runnable lose = () -> fake.tickets().get(0).lose(LostReason.OPERATOR);
+        Runnable lose = () -> fake.tickets().getFirst().lose(LostReason.OPERATOR);
         var result = withTicket(fake, "k", ticket -> Mono.just(7).doFirst(lose));
         assertThatThrownBy(() -> result.block(PATIENCE))
                 .cause()
