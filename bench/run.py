@@ -5,8 +5,6 @@ benchmarks, the nodes and the load generator share all cores. Results are printe
 bench/results. Without options, the run measures every row of bench/README.md that --publish writes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

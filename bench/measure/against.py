@@ -5,8 +5,6 @@ differs. The other checkout is copied, because the builds would otherwise write 
 measures the other client twice, and the ratio of those two runs is the control.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence

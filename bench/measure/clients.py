@@ -4,8 +4,6 @@
 programs use the remaining cores.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ The nodes and the load share all cores. Both clusters of a row stay up for all i
 is idle while the other is measured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import nullcontext
 from functools import partial

@@ -1,7 +1,5 @@
 """Starts and stops local three-node clusters. All nodes store data on the same disk."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import subprocess
@@ -175,7 +173,7 @@ def etcd_leader(address: str, addresses: list[str], ca: Path | None = None) -> i
     try:
         leader = _etcd_call(address, "maintenance/status", ca).get("leader")
         members = _etcd_call(address, "cluster/member/list", ca)["members"]
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None
     assert isinstance(members, list)
     urls = {member["ID"]: member.get("clientURLs", [""])[0] for member in members}

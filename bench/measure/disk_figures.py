@@ -3,8 +3,6 @@
 These servers may use both cores, because some of them sync on a second thread.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

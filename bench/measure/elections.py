@@ -4,8 +4,6 @@ Run it as root in the folder `bench`: `python -m measure.elections`. The exit co
 failover elects no leader.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -3,8 +3,6 @@
 All systems stay up for all rounds, and the others are idle while one is measured.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager

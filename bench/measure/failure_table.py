@@ -1,7 +1,5 @@
 """Evaluates the trials of the failures benchmark, and formats their table."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass

@@ -4,8 +4,6 @@ Each trial runs this module as a program, in namespaces of its own that have no 
 outside. When that program ends, the kernel removes its processes, mounts and network devices.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The faults of the failures benchmark. Each is a context manager that lasts for one watch."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import threading

@@ -4,8 +4,6 @@ A benchmark runs for several rounds. In each round, the two set-ups ("sides") ar
 back, so that background load affects both. The result is the ratio of the sides' medians.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

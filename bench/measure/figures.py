@@ -1,7 +1,5 @@
 """Lists all rows, in the order in which a run measures them."""
 
-from __future__ import annotations
-
 from measure import (
     clients,
     cluster_figures,

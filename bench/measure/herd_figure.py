@@ -1,7 +1,5 @@
 """Measures how long a herd of clients takes to come back after the leader is killed."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """Describes the benchmark host and the Python build that runs the server."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform
@@ -49,7 +47,7 @@ def system() -> str:
     """Return the distribution name, if available, and the kernel version."""
     try:
         name = platform.freedesktop_os_release()["PRETTY_NAME"]
-    except (OSError, KeyError):
+    except OSError, KeyError:
         name = platform.system()
     return f"{name}, kernel {platform.release()}"
 

@@ -1,7 +1,5 @@
 """Measures what a large table costs `ticketingd`: its snapshots, and leases that end together."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

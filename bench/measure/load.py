@@ -1,7 +1,5 @@
 """Runs the load generator and the Go cluster benchmark, and parses their JSON output."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 The calling process must have private network and mount namespaces; see `failures.UNSHARE`.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 import urllib.request

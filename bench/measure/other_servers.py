@@ -4,8 +4,6 @@ Each round measures the other server twice. The ratio of those two runs is the c
 how large a difference the host's noise can produce.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Writes a saved run into the benchmark page, the README's claims and the README's chart."""
 
-from __future__ import annotations
-
 import decimal
 import json
 import re

@@ -1,7 +1,5 @@
 """Finds PostgreSQL, and starts a private server on loopback."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Compares single servers with Redis and Valkey. The better of those two counts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial

@@ -1,7 +1,5 @@
 """Finds and starts Redis and Valkey, in versions that have a compare-and-delete command."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ Run it as root in the folder `bench`: `python -m measure.relayed_herd`. The vari
 chooses the build. The exit code is 1 if a ticket is lost, or if a relay outlasts a failover.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """Builds `ticketingd` for the benchmarks. The variable TICKETINGD names another build to use."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Starts and stops standalone benchmark servers, all pinned to the same CPU core."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

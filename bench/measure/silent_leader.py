@@ -4,8 +4,6 @@ One client of each language takes part in every run, through its conformance ada
 those of the slowest.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 import time

@@ -1,7 +1,5 @@
 """Delays the packets between nodes."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

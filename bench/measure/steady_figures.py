@@ -1,7 +1,5 @@
 """Loads three `ticketingd` and one Redis for long, while both hold many other locks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from operator import itemgetter

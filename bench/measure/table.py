@@ -1,7 +1,5 @@
 """Formats the results as Markdown tables, and as JSON with the raw measurements."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds Debian's ZooKeeper, and starts three nodes of it on loopback."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

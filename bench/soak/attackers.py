@@ -3,8 +3,6 @@
 The `attacks` module measures how much they slow down other clients.
 """
 
-from __future__ import annotations
-
 import resource
 import select
 import sys

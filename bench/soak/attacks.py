@@ -8,8 +8,6 @@ nodes share one disk, so another program's writes delay all of them at once.
 With --max-memory, the test is instead whether the servers survive under a memory cap of that size.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

@@ -4,8 +4,6 @@ The cap is `ulimit -v`, which needs no privileges. A container would also count 
 subprocess, so the resident memory of both processes together must stay below the cap too.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import re

@@ -9,8 +9,6 @@ only the parts of the protocol that this test needs. With `--go`, they are real 
 process instead.
 """
 
-from __future__ import annotations
-
 import argparse
 import heapq
 import json

@@ -3,8 +3,6 @@
 Each figure is the growth of a fresh server's resident memory, divided by the number of items added.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import resource

@@ -1,7 +1,5 @@
 """The frames and connections from which the attacks are built."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -4,8 +4,6 @@ Pass `--only NAME` one or more times to select specific tests. A summary of the 
 at the end.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

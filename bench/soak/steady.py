@@ -4,8 +4,6 @@ Prints the results once a minute. Fails if the 99th percentile latency is too hi
 if a node's memory usage keeps growing.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

@@ -4,8 +4,6 @@ Linux calls this steal time. It delays every process, so latency tests print it 
 to help tell a busy host from a slow server. It never excuses a missed limit.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -1,7 +1,5 @@
 """Fixtures that build the load generator once for all tests in this folder."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

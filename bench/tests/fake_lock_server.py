@@ -4,8 +4,6 @@ Tests use it to verify that the load generator detects each kind of misbehaviour
 solely from spec/PROTOCOL.md and shares no code with the generator or the real server.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import socket

@@ -1,7 +1,5 @@
 """Test helpers for running the load generator."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

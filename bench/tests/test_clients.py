@@ -1,7 +1,5 @@
 """Tests the client comparison table, built from the benchmark programs' output."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

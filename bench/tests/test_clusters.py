@@ -1,7 +1,5 @@
 """Tests the code that starts a cluster and sends it requests."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The input lengths are chosen to fall near block boundaries.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import subprocess

@@ -1,7 +1,5 @@
 """Tests the table that compares `ticketingd` with other locks, on real servers."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests how the failures benchmark plans its trials and evaluates them, with synthetic data."""
 
-from __future__ import annotations
-
 import pytest
 from measure import failure_table
 from measure.failure_table import Outcome, Trial, is_worse

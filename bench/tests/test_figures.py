@@ -3,8 +3,6 @@
 The tests use synthetic data.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Tests that the load generator accepts a correct server and detects misbehaviour."""
 
-from __future__ import annotations
-
 import struct
 import subprocess
 from pathlib import Path

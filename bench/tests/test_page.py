@@ -1,7 +1,5 @@
 """Tests `--publish` with synthetic runs, on copies of the real pages."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

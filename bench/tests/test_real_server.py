@@ -3,8 +3,6 @@
 No tickets or waiters may be left on the server afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests the `attacks` soak test's setup, and how it decides whether latency is acceptable."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from dataclasses import replace

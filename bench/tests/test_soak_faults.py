@@ -1,7 +1,5 @@
 """Tests that each check of the soak with faults can fail, with doctored records."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that both herds keep the time and the reason of each lost ticket."""
 
-from __future__ import annotations
-
 import json
 import time
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Tests that the list of soak tests has the expected entries, with unique names."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

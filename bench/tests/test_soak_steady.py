@@ -1,7 +1,5 @@
 """Tests how the steady-load soak test detects high latency and memory growth."""
 
-from __future__ import annotations
-
 from bench.soak.steady import Minute, problems
 
 FLAT = [[50.0, 50.0, 50.0]] * 12

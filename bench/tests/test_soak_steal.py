@@ -1,7 +1,5 @@
 """Tests how the latency tests measure steal time."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from bench.soak.steal import StealMeter

@@ -1,7 +1,5 @@
 """Tests that the history checker finds real violations, with no false positives."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

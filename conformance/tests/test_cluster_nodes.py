@@ -1,7 +1,5 @@
 """Tests how the harness finds the leader, mixes nodes, and determines what a test needs."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

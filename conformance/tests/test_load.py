@@ -1,7 +1,5 @@
 """Tests what the `load …` commands record and when they fail, using a single server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

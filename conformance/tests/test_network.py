@@ -1,7 +1,5 @@
 """Tests the helpers that simulate network partitions and full disks."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

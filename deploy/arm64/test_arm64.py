@@ -3,8 +3,6 @@
 `./nox -s before-release -- --only arm64` builds the package first.
 """
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import closing
 from pathlib import Path

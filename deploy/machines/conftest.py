@@ -1,7 +1,5 @@
 """Provides the machines. Each test gets new copies, so no test depends on another."""
 
-from __future__ import annotations
-
 import os
 import platform
 from collections.abc import Iterator

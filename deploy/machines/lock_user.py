@@ -3,8 +3,6 @@
 For each line of input, it waits for a grant, renews its locks, and prints a report as JSON.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import sys

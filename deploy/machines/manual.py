@@ -1,7 +1,5 @@
 """Takes the commands from the manual, and does what its sentences tell a reader to do."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Callable, Sequence

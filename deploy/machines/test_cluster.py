@@ -1,7 +1,5 @@
 """Follows the manual with three machines: a new cluster, and its bad days."""
 
-from __future__ import annotations
-
 import re
 
 from manual import (

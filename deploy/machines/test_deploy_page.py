@@ -1,7 +1,5 @@
 """Pastes the Deploy page's steps for systemd on a machine."""
 
-from __future__ import annotations
-
 import shutil
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Follows the manual's `docker` commands, and the steps at the top of the Compose files."""
 
-from __future__ import annotations
-
 import pytest
 from manual import Client, blocks, choose_grace_and_token, command_in_text, steps_in
 

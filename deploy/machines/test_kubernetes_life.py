@@ -3,8 +3,6 @@
 A new cluster takes minutes, so each test takes one through several events.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Lets the real scheduler place the chart's pods, on machines that exist only as objects."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests what only real systemd shows: its sandbox, its journal, reloads and its settings file."""
 
-from __future__ import annotations
-
 import re
 from itertools import islice
 from pathlib import Path

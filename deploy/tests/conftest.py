@@ -1,7 +1,5 @@
 """Opens the Deploy page in a browser, and builds ticketingd."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

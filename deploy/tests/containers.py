@@ -6,8 +6,6 @@ Everything else is used exactly as written. An image's variables and commands co
 Dockerfile, and its program from this machine. `deploy/machines` runs the real images.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import re

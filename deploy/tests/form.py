@@ -1,7 +1,5 @@
 """Fills in the Deploy page in a browser, and runs what it shows."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

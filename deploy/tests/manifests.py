@@ -4,8 +4,6 @@ After a change to the chart, `PYTHONPATH=. python deploy/tests/manifests.py` upd
 deploy/kubernetes.yaml.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Makes slips in a settings file, and gives such a file to ticketingd as the unit does."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

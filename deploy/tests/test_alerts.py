@@ -1,7 +1,5 @@
 """Evaluates the alert rules with promtool, for servers that share one Prometheus job."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests the chart with unusual names, networks and values, and against a running release."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

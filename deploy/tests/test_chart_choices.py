@@ -1,7 +1,5 @@
 """Tests the choices that the chart demands, its safe defaults, and its use as a dependency."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that each deployment's servers start, pass their probes and grant a lock."""
 
-from __future__ import annotations
-
 import configparser
 import json
 import os

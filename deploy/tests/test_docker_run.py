@@ -1,7 +1,5 @@
 """Runs the server that the `docker run` command on the page Install would start."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests the Deploy page in a browser: what it shows starts real servers and passes the linters."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

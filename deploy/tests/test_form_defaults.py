@@ -1,7 +1,5 @@
 """Tests that the Deploy page's setups are safe, and that plain text is its reader's own choice."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Pastes the Deploy page's steps in a fresh clone and an empty home, up to a first lock."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Tests that nobody loses a ticket by going from one setup of the Deploy page to the next."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

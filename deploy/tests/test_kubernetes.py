@@ -3,8 +3,6 @@
 Each must start a cluster from which clients can acquire locks.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Compares the pod in kubernetes-admin.yaml with the nodes. `deploy/machines` follows its steps."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

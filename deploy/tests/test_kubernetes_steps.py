@@ -3,8 +3,6 @@
 `deploy/machines` follows them on Kubernetes.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re

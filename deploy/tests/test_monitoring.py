@@ -3,8 +3,6 @@
 They may refer only to metrics, labels and label values that the server exports.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

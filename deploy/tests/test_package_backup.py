@@ -1,7 +1,5 @@
 """Tests the script that the package's timer runs to take a backup."""
 
-from __future__ import annotations
-
 import os
 import select
 import socket

@@ -1,7 +1,5 @@
 """Tests that the package and the archive have the notices of the code in ticketingd."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

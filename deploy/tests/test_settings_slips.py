@@ -1,7 +1,5 @@
 """Makes thousands of slips in the packaged settings file, one at a time."""
 
-from __future__ import annotations
-
 import subprocess
 from collections import Counter
 from itertools import islice

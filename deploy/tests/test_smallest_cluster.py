@@ -1,7 +1,5 @@
 """Tests the smallest cluster: three nodes with only the settings that they must have."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from urllib.request import urlopen
 

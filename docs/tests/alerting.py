@@ -4,8 +4,6 @@ Its intervals, and the durations in its rules, are divided by `SPEED`. deploy/te
 checks the rules with their real durations.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

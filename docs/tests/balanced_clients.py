@@ -5,8 +5,6 @@ file `ready`, and waits for a new leader. `jobs` starts clients until the file `
 Each prints its result as JSON, and fails if a client fails or loses a ticket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Puts a site's cluster behind HAProxy or nginx, as docs/load-balancers.md says."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Provides the hosts and the reader for the tests of the runbooks."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The steps of docs/operate/disasters.md that several runbooks share."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from contextlib import closing

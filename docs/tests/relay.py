@@ -4,8 +4,6 @@ It passes connections to its targets in turn, as a load balancer does. While `DE
 adds the round trip that the file names, in seconds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys
@@ -16,7 +14,7 @@ from pathlib import Path
 def one_way_s(file: Path) -> float:
     try:
         return float(file.read_text()) / 2
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return 0
 
 

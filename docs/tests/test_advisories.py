@@ -3,8 +3,6 @@
 The table is maintained by hand, so this test does not discover new advisories.
 """
 
-from __future__ import annotations
-
 import re
 import tomllib
 from itertools import chain

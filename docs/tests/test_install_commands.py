@@ -4,8 +4,6 @@ Neither the repository nor the packages are published, so anyone could register 
 package's own page, as it is built for its registry, may name that registry.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import tomllib

@@ -1,7 +1,5 @@
 """Tests that the example programs in the documentation run as written."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

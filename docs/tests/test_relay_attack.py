@@ -1,7 +1,5 @@
 """Checks what a relay without the secret can learn, and that the documentation says so."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

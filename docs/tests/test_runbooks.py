@@ -1,7 +1,5 @@
 """Tests that every part of the runbooks has a test, and that omissions are noticed."""
 
-from __future__ import annotations
-
 import importlib
 import re
 import subprocess

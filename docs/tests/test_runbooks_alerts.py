@@ -1,7 +1,5 @@
 """Breaks a real cluster, waits for the alert in a real Prometheus, and follows its entry."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from pathlib import Path

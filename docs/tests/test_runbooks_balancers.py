@@ -1,7 +1,5 @@
 """Follows the page on load balancers with real HAProxy and nginx, and then breaks the cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """Follows the sections that involve both servers: moving, backups, and the admin port."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

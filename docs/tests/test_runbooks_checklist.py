@@ -1,7 +1,5 @@
 """Follows the checklist on a running cluster, and behind the firewall of the cluster's page."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

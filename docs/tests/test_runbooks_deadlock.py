@@ -1,7 +1,5 @@
 """Lets two programs deadlock, and finds and cures that as the manual says."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

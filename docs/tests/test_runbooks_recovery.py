@@ -1,7 +1,5 @@
 """Follows the pages on backups, recovery and growth, while clients hold keys."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Follows the pages on secrets and certificates, and checks the connections after each step."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

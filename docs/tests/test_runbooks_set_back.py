@@ -1,7 +1,5 @@
 """Sets a node's directory back, lets it vote, and follows the pages on the harm that results."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

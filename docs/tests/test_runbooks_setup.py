@@ -1,7 +1,5 @@
 """Follows the pages that set up one server and a cluster, and meets the slips of the first day."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Follows the pages for emergencies with another data directory, or with one mistake."""
 
-from __future__ import annotations
-
 import pytest
 from hosts import Site, eventually
 from recovery_steps import HOUR_OF_TOKENS, JOIN, RECOVER, RESTORE, choose, dry_run, files_of

@@ -1,7 +1,5 @@
 """Makes requests slow in four ways, and finds each holder with the default log and the manual."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

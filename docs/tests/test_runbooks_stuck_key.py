@@ -1,7 +1,5 @@
 """Lets one of several workers hang, and gets from the alert to a free key as the manual says."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Follows the entries of the troubleshooting page that need no Prometheus, and checks its links."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

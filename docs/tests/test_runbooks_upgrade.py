@@ -1,7 +1,5 @@
 """Follows the page on upgrades, from the last release and from the oldest stored data."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Follows the pages on administration, the console and monitoring."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

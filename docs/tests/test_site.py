@@ -1,7 +1,5 @@
 """Builds the site, and opens each kind of page in a browser that has no network."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Checks that the console, which ships its own files, looks like the site."""
 
-from __future__ import annotations
-
 import re
 
 from tools.site.markdown import read

@@ -3,8 +3,6 @@
 Commands that need systemd, Kubernetes or another machine are only parsed.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """A small bank whose holders use the statements in docs/fencing.md, and its audit."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

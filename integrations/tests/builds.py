@@ -1,7 +1,5 @@
 """Lets the workers of one pytest run share what takes long to build."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -3,8 +3,6 @@
 The servers listen only on Unix sockets in a temporary folder.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -193,7 +191,7 @@ def _serving(
         assert server.poll() is None, log.read_text()
         try:
             connect().close()
-        except (psycopg.OperationalError, pymysql.OperationalError, redis.ConnectionError):
+        except psycopg.OperationalError, pymysql.OperationalError, redis.ConnectionError:
             return False
         return True
 

@@ -5,8 +5,6 @@ next step starts once it has ended or the server reports that it is waiting for 
 holder takes no steps, so only orders that can really happen are tried, each of them once.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait

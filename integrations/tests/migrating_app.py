@@ -3,8 +3,6 @@
 Its arguments are the code of `pay`, and the folders of PostgreSQL and Redis.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """The situations that every ORM example must pass on PostgreSQL, as its page prints it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager

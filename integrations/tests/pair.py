@@ -5,8 +5,6 @@ lease of two seconds. The job appends the line `start PID TOKEN` to the log, wor
 and appends `end PID TOKEN`. PID is a process that lives as long as the instance.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Builds small Python applications around the code on the pages in docs/frameworks."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

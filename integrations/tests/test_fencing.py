@@ -4,8 +4,6 @@ A is the holder that was paused, and B its successor. `pytest -s` prints the num
 docs/tests/test_recipes.py pauses a real holder.
 """
 
-from __future__ import annotations
-
 import math
 import sqlite3
 from collections import Counter

@@ -4,8 +4,6 @@ Holders are processes that stop themselves before they write. Their locks last a
 ends them when it needs to, so no result depends on timing.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

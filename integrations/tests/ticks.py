@@ -27,8 +27,6 @@ For a recipe like cron's, pass `per_tick=True`: each instance then starts the co
 of its clock, and exit codes are ignored. If the command is a shell, let it `exec` the program.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -4,8 +4,6 @@ The first debit is stopped in its commit, until the second can get no further. T
 seen the old balance if it read before its acquire, or if the first released before its commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager

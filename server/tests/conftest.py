@@ -1,7 +1,5 @@
 """Fixtures for the server's tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib import import_module
 

@@ -1,7 +1,5 @@
 """Lets tests wait for real servers, however busy the machine is."""
 
-from __future__ import annotations
-
 from urllib.error import HTTPError
 
 from ticketing_conformance.polling import WAIT_S, eventually

@@ -1,7 +1,5 @@
 """A minimal blocking client that sends and reads raw frames, to test the server's I/O."""
 
-from __future__ import annotations
-
 import ssl
 import struct
 from collections.abc import Iterable, Iterator

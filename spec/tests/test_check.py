@@ -1,7 +1,5 @@
 """Tests that `check` reports where each spec error is and what is allowed there."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable

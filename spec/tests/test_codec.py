@@ -1,7 +1,5 @@
 """Tests the codec with hand-written byte sequences and round trips."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 

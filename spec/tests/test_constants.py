@@ -1,7 +1,5 @@
 """Tests that the constants compile with each installed compiler and match the spec."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

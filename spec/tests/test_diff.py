@@ -3,8 +3,6 @@
 If the protocol version has already been released, a breaking change must also make `diff` fail.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the codec, the vectors and the page of the stored and peer formats."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 The parser must accept every valid vector and every test stream.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import ModuleType
 from typing import Any

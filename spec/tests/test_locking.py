@@ -1,7 +1,5 @@
 """Tests the model's example and its independence. The server's tests compare it with the tables."""
 
-from __future__ import annotations
-
 import ast
 import doctest
 import sys

@@ -1,7 +1,5 @@
 """Tests loading a spec file into the model, including the error for a missing file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

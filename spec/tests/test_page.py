@@ -1,7 +1,5 @@
 """Tests that the protocol's pages cover the whole spec and have no broken links."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the README's example runs and that the commands it mentions exist."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

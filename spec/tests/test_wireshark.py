@@ -3,8 +3,6 @@
 The result must be the same however the stream is split into TCP segments.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Callable

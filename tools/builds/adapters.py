@@ -1,7 +1,5 @@
 """Builds the conformance adapters and replayers of all clients whose toolchain is installed."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 

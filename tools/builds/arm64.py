@@ -1,7 +1,5 @@
 """Builds the Debian package for arm64, and a script that runs its program under emulation."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Pins the Python tools in `tools/constraints.txt`, for all supported Pythons and systems."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

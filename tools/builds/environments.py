@@ -3,8 +3,6 @@
 This module runs before anything is installed, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -4,8 +4,6 @@ They stay out of the environment, so that one environment can test with and with
 This module runs before anything is installed, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Builds `ticketingd` for tests and demos, unless the variable TICKETINGD names a build to use."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -5,8 +5,6 @@ rest from conda-forge or npm, if micromamba or npm is installed.
 The distribution's compilers are too old for most clients, so a missing one is only named.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

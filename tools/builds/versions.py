@@ -3,8 +3,6 @@
 This module runs before anything is installed, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess
@@ -42,7 +40,7 @@ def lacks(program: str) -> str:
     command = [program, _VERSION_FLAGS.get(program, "--version")]
     try:
         done = subprocess.run(command, capture_output=True, timeout=_ANSWER_S, check=True)
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return f"{needed} (`{' '.join(command)}` fails)"
     found = _VERSION.search((done.stdout or done.stderr).decode(errors="replace"))
     if found and numbers(found[0]) < numbers(MINIMUMS[program]):

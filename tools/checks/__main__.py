@@ -1,7 +1,5 @@
 """Runs one level of the tests and checks."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -4,8 +4,6 @@ It runs the fast tests and some simulator seeds, or pytest with the given argume
 never fail the run, but a failed test does.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

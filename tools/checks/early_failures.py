@@ -1,7 +1,5 @@
 """A pytest plugin that names each failed test at once, since a killed run has no summary."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -1,7 +1,5 @@
 """Notices that a part hangs, and ends all the processes that it started."""
 
-from __future__ import annotations
-
 import shlex
 import threading
 import time

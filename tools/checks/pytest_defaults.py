@@ -1,7 +1,5 @@
 """The plugin that `pytest.ini` loads: it picks the default tests, and a usable environment."""
 
-from __future__ import annotations
-
 import os
 import socket
 import tempfile

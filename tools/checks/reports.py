@@ -1,7 +1,5 @@
 """Counts tests in the reports of the test runners that the project uses."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

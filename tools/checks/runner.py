@@ -1,7 +1,5 @@
 """Runs parts side by side, and prints a line for each, the failures, and one total."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

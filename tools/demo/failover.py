@@ -5,8 +5,6 @@ leader. The exit code is 0 if only one client at a time held the key, the client
 queue order, and each token was higher than the one before.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

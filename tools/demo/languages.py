@@ -5,8 +5,6 @@ see who holds the ticket. The exit code is 0 if the clients acquired the key in 
 tokens were strictly increasing.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

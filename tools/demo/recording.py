@@ -1,7 +1,5 @@
 """Creates an animated SVG image that replays terminal output, for use in documentation."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from xml.sax.saxutils import escape
 

@@ -4,8 +4,6 @@ It starts three nodes, keeps clients queuing until the charts have data, and ope
 console in Chromium.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -4,8 +4,6 @@ The table is generated from `adapters.toml`, which the harness checks against th
 environment variable CI is set, an outdated README is reported as an error instead of being updated.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

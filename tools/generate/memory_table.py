@@ -3,8 +3,6 @@
 `./nox -s spec -- --limits` writes it. The tests only compare.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

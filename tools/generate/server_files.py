@@ -3,8 +3,6 @@
 `./nox -s spec` writes them. The tests only compare.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 In CI, an outdated file is an error.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 It runs `ticketingd_messages` too. In CI, an outdated file is an error.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Runs clang-format and clang-tidy on the C client. Both are pinned, because versions disagree."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

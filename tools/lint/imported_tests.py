@@ -3,8 +3,6 @@
 ruff bans only exact names, and import-linter sees only packages, which most test folders are not.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator, Sequence
 from pathlib import Path

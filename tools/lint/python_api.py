@@ -1,7 +1,5 @@
 """Fails if a Python package breaks programs that were written for a release."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys
@@ -63,7 +61,7 @@ def _base_is_still_inherited(found: griffe.Breakage) -> bool:
     today = found.obj.modules_collection
     try:
         bases = {today[base.canonical_path].canonical_path for base in found.old_value}
-    except (KeyError, griffe.AliasResolutionError):
+    except KeyError, griffe.AliasResolutionError:
         return False
     return bases <= {ancestor.canonical_path for ancestor in found.obj.mro()}
 

@@ -1,7 +1,5 @@
 """Checks that each module of `ticketingd` uses only the layers below its own."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The folder that keeps disks, images and programs between runs."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

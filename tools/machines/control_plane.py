@@ -1,7 +1,5 @@
 """Kubernetes' control plane, DNS and service proxy. They run unemulated, on the client host."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Root folders of Debian 13, from the mirror that this machine's apt uses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

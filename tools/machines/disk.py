@@ -1,7 +1,5 @@
 """The disk from which every machine starts: Debian with systemd, without Python or Rust."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

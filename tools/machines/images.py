@@ -4,8 +4,6 @@ No container registry is contacted. A stand-in has Debian's packages, conda-forg
 machine's Rust where the official image has its own.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Turns the machines into Kubernetes workers, with real kubelets and containerd."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

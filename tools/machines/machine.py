@@ -1,7 +1,5 @@
 """An emulated machine, and the saved states from which a test resumes one in seconds."""
 
-from __future__ import annotations
-
 import io
 import json
 import shlex

@@ -1,7 +1,5 @@
 """A network of its own for the machines, which nothing else on this computer can see."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

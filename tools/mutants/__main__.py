@@ -1,7 +1,5 @@
 """Checks that the conformance cases catch deliberate bugs."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Plants bugs in a copy of each client, and checks that lockstep's seeds or traces catch them."""
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import subprocess

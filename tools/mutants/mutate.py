@@ -6,8 +6,6 @@ code is patched only in memory, when the affected module is imported. The progra
 code to be replaced occurs exactly once in that module.
 """
 
-from __future__ import annotations
-
 import os
 import runpy
 import sys

@@ -6,8 +6,6 @@ names the test case that must catch the bug. That case must pass without the bug
 If a client's bug breaks a core rule and names a core case, the case runs as it does with `--core`.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import threading

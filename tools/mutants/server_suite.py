@@ -1,7 +1,5 @@
 """Checks that this suite catches bugs deliberately injected into the server."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The steps of the release workflow."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

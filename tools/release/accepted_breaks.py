@@ -4,8 +4,6 @@ Usage: `python -m tools.release.accepted_breaks PACKAGE COMMAND...`. The command
 on a line that begins with `break: `, and then exits with 3. Any other failure is passed on.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

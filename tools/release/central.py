@@ -4,8 +4,6 @@ Central publishes a deployment whole or not at all. Maven's plugin would make on
 each of the three projects, and would build the artifacts again.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import hashlib

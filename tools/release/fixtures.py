@@ -9,8 +9,6 @@ after COMMIT, which writes the folder `COMMIT-ticketingd`. Never regenerate a fo
 pass.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

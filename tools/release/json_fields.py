@@ -3,8 +3,6 @@
 `ticketingd admin` is left out, because other tests compare its output with `ticketing-admin`'s.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -3,8 +3,6 @@
 No test could provoke them all, and neither server has a list of them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 It uses only public entry points, so that it runs with the released code too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

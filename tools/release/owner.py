@@ -4,8 +4,6 @@ The owner is part of every link, of the Go module's path, of the Maven group and
 of the images' names. The Java package keeps its name, because no registry ties it to the owner.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Reads `recipes.toml` and runs its scripts."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

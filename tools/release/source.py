@@ -1,7 +1,5 @@
 """Makes the copy of the working tree from which packages are built."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Shows or sets the one version of all packages. It needs only the standard library."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Updates the generated parts of the docs, builds the site, and checks every link."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import sys

@@ -1,7 +1,5 @@
 """Builds each language's API reference with that language's own tool."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

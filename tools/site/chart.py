@@ -4,8 +4,6 @@ The chart shows the everyday load with a lone caller too, which is our least fav
 In CI, an outdated chart is an error instead of being rewritten.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Checks the links of the Markdown pages, and those of the built site."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from functools import cache

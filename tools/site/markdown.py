@@ -1,7 +1,5 @@
 """Reads and rewrites the parts of a Markdown page: links, headings and sections."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Keeps MkDocs, which empties its output folder, from deleting files that it didn't build."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A page keeps its path. The site adds what a code host can't show: the clients' s
 and a page for each file that a link leads to.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import textwrap

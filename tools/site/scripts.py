@@ -1,7 +1,5 @@
 """Fetches the scripts that the site ships so that it works offline. They are kept in `.nox`."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import tarfile

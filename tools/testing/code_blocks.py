@@ -1,7 +1,5 @@
 """Reads the fenced code blocks of a Markdown page, so that tests can run them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Delays packets with TUN devices, because not every kernel has netem."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

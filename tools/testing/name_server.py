@@ -1,7 +1,5 @@
 """A name server for tests in a network namespace of their own, which can be made to misbehave."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Moves a test into a network namespace that has only loopback, with its own packet filter."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import subprocess

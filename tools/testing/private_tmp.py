@@ -4,8 +4,6 @@ Servers in different network namespaces may have the same address. With a shared
 wait for each other's notes.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

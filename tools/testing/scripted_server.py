@@ -3,8 +3,6 @@
 It uses only the standard library, so it shares no code with the programs that it tests.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable

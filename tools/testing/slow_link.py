@@ -3,8 +3,6 @@
 A relay would accept all of a client's bytes at once, and so hide what the kernel drops at an exit.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

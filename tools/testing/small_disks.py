@@ -1,7 +1,5 @@
 """Gives a server a disk of its own, which outlasts the server's restarts."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

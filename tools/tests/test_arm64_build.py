@@ -1,7 +1,5 @@
 """Tests which Rust builds the arm64 package."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from subprocess import CalledProcessError

@@ -1,7 +1,5 @@
 """Tests publishing the Java artifacts, against a fake of Maven Central's Publisher API."""
 
-from __future__ import annotations
-
 import email
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Tests the queue demo with the clients that need no build step."""
 
-from __future__ import annotations
-
 import dataclasses
 import sys
 

@@ -1,7 +1,5 @@
 """Tests the section of the main README that lists each client's features."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the command that changes the repository's owner, on a copy of the working tree."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that every publishing step can be repeated, with fake commands."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

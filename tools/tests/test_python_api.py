@@ -1,7 +1,5 @@
 """Tests that the check of a Python API reports breaks, and no harmless refactoring."""
 
-from __future__ import annotations
-
 import pytest
 
 from tools.lint.python_api import breakages

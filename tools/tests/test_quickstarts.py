@@ -1,7 +1,5 @@
 """Follows the READMEs' quickstarts word for word, in a fresh clone and an empty home."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

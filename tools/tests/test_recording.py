@@ -1,7 +1,5 @@
 """Tests the animated SVG recording of a demo."""
 
-from __future__ import annotations
-
 import re
 from xml.etree import ElementTree
 

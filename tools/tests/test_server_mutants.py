@@ -3,8 +3,6 @@
 Each mutant violates a requirement, and must name a test that covers that requirement.
 """
 
-from __future__ import annotations
-
 import importlib
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the check of ticketingd's layers can fail."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that ticketingd's admin messages follow spec/admin.proto."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that ticketingd's table of settings follows that of `ticketing-server`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

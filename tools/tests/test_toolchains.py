@@ -1,7 +1,5 @@
 """Tests how `nox -s toolchains` finds missing tools and reports any it can't install."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Builds a package, installs it into an empty folder in each way, and takes a lock with it."""
 
-from __future__ import annotations
-
 import argparse
 import io
 import re

@@ -5,8 +5,6 @@ blocks contain commands. Any other block is saved as a file if the text above it
 `NAME`". If a block's last command starts a server, the next block runs in another terminal.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import re

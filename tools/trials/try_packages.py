@@ -4,8 +4,6 @@ The script runs the README's example and `ticketing run`. `nox -s packages` runs
 environment that contains only the built wheels.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -4,8 +4,6 @@
 argument is the engine that the server is expected to select automatically.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -3,8 +3,6 @@
 The first argument is `asyncio` or `blocking`. See ../README.md for the others, and for the output.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -6,8 +6,6 @@ happened, or if a program never led. It needs root, `ip` and `nft`. The variable
 the build of ticketingd; without it, a release build is made.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -201,7 +199,7 @@ def main() -> int:
         soak = Soak(record, nodes, Clients(record, chosen.rate, random.Random(seed + 1)), draw)
         try:
             asyncio.run(soak.run(chosen.minutes * 60, is_enough))
-        except (Exception, KeyboardInterrupt):
+        except Exception, KeyboardInterrupt:
             # The traceback of a timeout shows what the round was waiting for.
             states = json.dumps(nodes.pages(nodes.cluster.slots))
             record.errors.append(f"the run ended early:\n{traceback.format_exc()}nodes: {states}")

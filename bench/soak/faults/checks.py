@@ -1,7 +1,5 @@
 """Defines what a soak with faults records, and finds the violations in that record."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

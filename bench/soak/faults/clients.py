@@ -1,7 +1,5 @@
 """The clients of a soak with faults: paced workers, and a queue that stands during each fault."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """The nodes of a soak with faults: which program each one runs, and how it fails and returns."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random
@@ -161,7 +159,7 @@ class Nodes:
                     pages[slot] = json.load(reply)["node"]
             except HTTPError as error:
                 raise ServerBroken(f"slot {slot} refuses /status: {error}") from error
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 continue
         return pages
 

@@ -3,8 +3,6 @@
 Integer fields are `int`, `keys` is `list[bytes]`, and all other fields are `bytes`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Mapping
 from typing import Any

@@ -5,8 +5,6 @@ blocking APIs. With the blocking API the coroutines never suspend, so they run t
 single step, on the main thread or on a worker thread.
 """
 
-from __future__ import annotations
-
 import ast
 import asyncio
 import concurrent.futures

@@ -1,7 +1,5 @@
 """Implements the adapter's commands (verbs) for the asyncio and blocking APIs."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import importlib.metadata

@@ -1,7 +1,5 @@
 """Tries a connection with both the asyncio API and the blocking API."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """The fixtures that run a server or a cluster, and the environment of every test."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Decodes requests and encodes replies, for tests that play the server."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Starts the `ticketing` command, optionally in a terminal, and finds its processes."""
 
-from __future__ import annotations
-
 import atexit
 import os
 import pty

@@ -1,7 +1,5 @@
 """Tests the asyncio client against the real server."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Tests cancelled calls of the asyncio client against the real server, on each event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Generator
 from typing import Any

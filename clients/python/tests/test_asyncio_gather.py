@@ -3,8 +3,6 @@
 The client releases a ticket that the program can never receive. It must not release any other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """Tests how the asyncio client reports a lost ticket, against the real server."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """Tests both clients in programs that give them only occasional turns."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests host names with several addresses, and certificate files that change or are missing."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import ssl

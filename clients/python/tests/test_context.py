@@ -1,7 +1,5 @@
 """Tests which context variables the asyncio client's events and warnings see."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import ContextVar
 

@@ -1,7 +1,5 @@
 """Tests how the core finds the leader behind one host name or one load balancer."""
 
-from __future__ import annotations
-
 from rig import LEADER, MS, A, B, Rig
 from ticketing._core.urls import Endpoint
 from ticketing._wire import constants_gen as c

@@ -1,7 +1,5 @@
 """Tests what the core does if authentication fails, with a scripted transport."""
 
-from __future__ import annotations
-
 import pytest
 from rig import A, B, Rig, S, only
 from ticketing._core.records import TicketState

@@ -1,7 +1,5 @@
 """Tests that a backlog costs each call the same, and causes few warnings."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

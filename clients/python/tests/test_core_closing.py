@@ -1,7 +1,5 @@
 """Tests what closing a client does to its tickets and requests."""
 
-from __future__ import annotations
-
 import pytest
 from rig import Rig
 from ticketing import LostReason

@@ -1,7 +1,5 @@
 """Tests the cause that the error and the log line give for a lease that has run out."""
 
-from __future__ import annotations
-
 import pytest
 from rig import Rig, only
 from ticketing import LostReason

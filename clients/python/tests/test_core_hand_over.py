@@ -1,7 +1,5 @@
 """Tests handing over tickets and adopting them."""
 
-from __future__ import annotations
-
 import pytest
 from rig import Rig, expiry, only
 from ticketing import InvalidArgumentError, LostError, NotHeldError

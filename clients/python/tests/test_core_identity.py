@@ -1,7 +1,5 @@
 """Tests the client id in the core's hellos."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 

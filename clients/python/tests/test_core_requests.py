@@ -1,7 +1,5 @@
 """Tests requests: ids, arguments, timeouts, resending and cancellation."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that the core's timeouts discount the time in which the client couldn't run."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

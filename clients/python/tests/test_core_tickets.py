@@ -1,7 +1,5 @@
 """Tests tickets: expiry, extension, loss and release."""
 
-from __future__ import annotations
-
 import pytest
 from rig import MS, Rig, S, expiry, only
 from ticketing import InvalidArgumentError, LostReason

@@ -1,7 +1,5 @@
 """Tests that the deadline heap gives the same results as a linear search."""
 
-from __future__ import annotations
-
 import random
 
 from ticketing._core.deadlines import Deadlines

@@ -1,7 +1,5 @@
 """Tests what happens to a ticket that the program drops without releasing it."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Awaitable, Callable

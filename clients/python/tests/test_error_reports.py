@@ -1,7 +1,5 @@
 """REQ-ERROR-PASSWORD: tools such as Sentry report the variables of each frame of a traceback."""
 
-from __future__ import annotations
-
 import asyncio
 import traceback
 

@@ -1,7 +1,5 @@
 """Tests what a program leaves on the server when it exits without closing its client."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import queue

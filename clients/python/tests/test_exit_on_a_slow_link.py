@@ -1,7 +1,5 @@
 """Tests that a forked worker's exit frees its keys on a server that is far away."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

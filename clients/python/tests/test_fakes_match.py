@@ -1,7 +1,5 @@
 """Runs the same test bodies against the fake clients and the real ones."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect

@@ -1,7 +1,5 @@
 """Tests the blocking client in programs that use gevent or eventlet."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that the client and its host program don't get in each other's way."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

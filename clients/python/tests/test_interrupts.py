@@ -1,7 +1,5 @@
 """Tests how the blocking client handles an interrupt at any point in a call or a block."""
 
-from __future__ import annotations
-
 import dis
 import itertools
 import random

@@ -1,7 +1,5 @@
 """Tests how the drivers give up a look-up that never ends."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Iterator

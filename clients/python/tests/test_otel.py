@@ -1,7 +1,5 @@
 """Tests `ticketing.otel` spans using a real server and an OpenTelemetry exporter."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

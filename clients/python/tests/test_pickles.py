@@ -3,8 +3,6 @@
 Each file in `pickles` was written by the release in its name, and must never change.
 """
 
-from __future__ import annotations
-
 import copy
 import inspect
 import os

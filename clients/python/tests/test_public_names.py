@@ -1,7 +1,5 @@
 """Checks that `import ticketing.sync as ticketing` gives a program every name that it needs."""
 
-from __future__ import annotations
-
 import pytest
 import ticketing
 import ticketing.sync

@@ -1,7 +1,5 @@
 """Checks programs with Pyright, which many editors run. It refuses some that mypy accepts."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests that the README's example matches the example file, and that it runs."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import json

@@ -1,7 +1,5 @@
 """Tests that the work in an `async with` block hears of a loss, or that the client says why not."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
@@ -66,7 +64,7 @@ async def start(work: Callable[[asyncio.Event], Coroutine[Any, Any, None]]) -> a
     return task
 
 
-async def rows(locks: Locks) -> AsyncGenerator[int, None]:
+async def rows(locks: Locks) -> AsyncGenerator[int]:
     async with locks.client.acquire("k"):
         yield 1
 

@@ -1,7 +1,5 @@
 """Tests TICKETING_SECRET_FILE with the cases that the server and all clients share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the `ticketing` command's argument parsing and usage errors."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Tests that the processes which a command leaves in the background keep its key."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Tests `ticketing bench` against a real server."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

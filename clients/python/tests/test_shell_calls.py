@@ -1,7 +1,5 @@
 """Tests `ticketing acquire`, `extend`, `release` and `ping` against a real server."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

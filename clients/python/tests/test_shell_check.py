@@ -1,7 +1,5 @@
 """Tests `ticketing check` against real servers and clusters."""
 
-from __future__ import annotations
-
 import json
 import select
 import signal

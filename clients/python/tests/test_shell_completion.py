@@ -1,7 +1,5 @@
 """Tests that the man page and shell completions work and cover every option."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

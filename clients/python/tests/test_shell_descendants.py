@@ -1,7 +1,5 @@
 """Tests that no process of a job outlives its key, even if it has left the job's process group."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal
@@ -35,7 +33,7 @@ def is_alive(pid: int) -> bool:
     try:
         with open(f"/proc/{pid}/stat", "rb") as stat:
             return stat.read().rpartition(b")")[2].split()[0] != b"Z"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

@@ -1,7 +1,5 @@
 """Tests the keeper, the process that holds the ticket for `ticketing run`, at its worst moments."""
 
-from __future__ import annotations
-
 import os
 import signal
 

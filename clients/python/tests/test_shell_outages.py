@@ -1,7 +1,5 @@
 """Tests the `ticketing` command and the tooz driver while servers and files come and go."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Tests what a scheduled job needs from `ticketing run`: `--at-least` and `--at-most`."""
 
-from __future__ import annotations
-
 import select
 import signal
 import socket

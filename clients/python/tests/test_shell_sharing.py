@@ -1,7 +1,5 @@
 """Tests limits, readers and `ticketing inspect`, and what the command says about a key in use."""
 
-from __future__ import annotations
-
 import json
 import socket
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests the command with common mistakes in its settings. `check` makes its own connections."""
 
-from __future__ import annotations
-
 import textwrap
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that every subcommand works with a secret that is restricted to a prefix."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Tests what Ctrl-C does to the workers of a job that has the terminal and catches it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

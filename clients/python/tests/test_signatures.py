@@ -4,8 +4,6 @@ Each client, fake and interface spells out its parameters, because editors and `
 shared ones only as `**options`.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from types import ModuleType

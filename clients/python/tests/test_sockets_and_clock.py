@@ -1,7 +1,5 @@
 """Tests the client's socket options and clock, which can't be observed on the wire."""
 
-from __future__ import annotations
-
 import _socket
 import socket
 import time

@@ -3,8 +3,6 @@
 A release that is written to a dead connection must be resent, and `not_held` then means success.
 """
 
-from __future__ import annotations
-
 import asyncio
 import select
 import threading

@@ -1,7 +1,5 @@
 """Tests the blocking client against the real server."""
 
-from __future__ import annotations
-
 import _thread
 import contextlib
 import gc

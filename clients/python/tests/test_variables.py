@@ -1,7 +1,5 @@
 """Tests what a client says if TICKETING_URL is unset, or if it ignores TICKETING_KEY_PREFIX."""
 
-from __future__ import annotations
-
 import pytest
 import ticketing
 import ticketing.sync

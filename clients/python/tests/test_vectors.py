@@ -3,8 +3,6 @@
 If a vector file is missing, its tests fail rather than being skipped.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests how the blocking client's callers and its thread wake each other."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

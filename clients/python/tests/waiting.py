@@ -1,7 +1,5 @@
 """The time limits of these tests, and the waits that they bound."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -4,8 +4,6 @@ Usage: `check_api.py RELEASED_REPOSITORY`. Compares the signatures that rustdoc 
 trait implementations and auto traits such as Send.
 """
 
-from __future__ import annotations
-
 import html
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Checks that the bytes that clients sent during a case follow the protocol."""
 
-from __future__ import annotations
-
 from ticketing_spec.codec import Malformed
 
 from ticketing_conformance.script.context import Capture, StepFailed

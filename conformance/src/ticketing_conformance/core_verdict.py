@@ -1,7 +1,5 @@
 """Decides whether the results of `--core` show that a client follows the core rules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

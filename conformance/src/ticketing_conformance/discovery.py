@@ -1,7 +1,5 @@
 """Finds the clients that can be tested on this machine, and builds their test programs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ticketing_conformance.adapters.languages import Language

@@ -6,8 +6,6 @@ and `?`, and are matched against test ids of the form `suite/case[parameters]:ap
 doesn't match any case is an error.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ It is fast enough to flood a server, and takes its constants from the reference 
 server against the spec, use `server_suite.raw`, which shares no code with any server.
 """
 
-from __future__ import annotations
-
 import hmac
 import socket
 import ssl

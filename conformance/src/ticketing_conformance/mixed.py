@@ -5,8 +5,6 @@ a client paired with one of its APIs. Steps refer to members by number, from `@1
 Cases must work with any assignment of clients to these numbers.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Parses and checks the harness's command line."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

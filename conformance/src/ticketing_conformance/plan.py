@@ -1,7 +1,5 @@
 """The tests that pytest has collected, as sent from the collecting process to the main process."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import asdict, dataclass, field

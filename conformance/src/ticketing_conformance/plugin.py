@@ -1,7 +1,5 @@
 """A pytest plugin that collects the tests, and checks and records their outcomes."""
 
-from __future__ import annotations
-
 import fnmatch
 import json
 import shlex
@@ -230,7 +228,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(
     config: pytest.Config, items: list[pytest.Item]
-) -> Generator[None, None, None]:
+) -> Generator[None]:
     """Keep only the share that `--share` names, and record what is left after pytest's filters.
 
     A case is in the same share for all clients.

@@ -1,7 +1,5 @@
 """Lets a test wait for a condition that it can only poll."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A pytest plugin that shows which suites are running, in place of pytest's dots."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -6,8 +6,6 @@ nor listed in that file. It also reports an error if the file lists a rule that 
 covers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Test results, as sent from the workers to the main process."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs a test case, checking each step's result against its expected outcome."""
 
-from __future__ import annotations
-
 import os
 import random
 import signal

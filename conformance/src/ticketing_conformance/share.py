@@ -1,7 +1,5 @@
 """Splits a long run into shares, which can run at different times or on different machines."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterable
 

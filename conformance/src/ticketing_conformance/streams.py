@@ -4,8 +4,6 @@ As in TCP, a stream is just a sequence of bytes. Segment boundaries aren't recor
 depend on them.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

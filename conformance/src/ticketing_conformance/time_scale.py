@@ -1,7 +1,5 @@
 """The factor by which a slow machine stretches every time limit of the harness."""
 
-from __future__ import annotations
-
 import math
 import os
 

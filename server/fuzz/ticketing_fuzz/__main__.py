@@ -5,8 +5,6 @@ have fixed the bug, move the input to `server/fuzz/regressions/TARGET`. Every ru
 inputs, and the unit tests run those of the Python targets.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

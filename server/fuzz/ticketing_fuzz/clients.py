@@ -1,7 +1,5 @@
 """Fuzz targets that feed client data to a server dispatcher or to a cluster's Raft log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs one target with atheris: `python -m ticketing_fuzz.one TARGET [LIBFUZZER OPTION…]`."""
 
-from __future__ import annotations
-
 import sys
 from importlib import import_module
 

@@ -3,8 +3,6 @@
 This port may receive requests from browsers, metrics scrapers and attackers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from itertools import count

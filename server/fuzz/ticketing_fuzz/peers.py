@@ -1,7 +1,5 @@
 """Fuzz target for data from other nodes, both before and after authentication."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator

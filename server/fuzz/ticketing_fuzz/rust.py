@@ -3,8 +3,6 @@
 Stable Rust can add the coverage counters that libFuzzer needs, so cargo-fuzz isn't required.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ This data contains checksums, which a fuzzer can't guess. The targets add valid 
 the fuzzer can reach the code beyond checksum verification.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from struct import Struct
 from zlib import crc32
@@ -97,7 +95,7 @@ def log(data: bytes) -> None:
         found = read_log(_Files(_segment(data)), LOG_ID)
         if found.replay.entries:
             snapshot_file.make(None, found.replay.entries, found.replay.last_index)
-    except (UnusableDirectory, ValueError):
+    except UnusableDirectory, ValueError:
         return
 
 

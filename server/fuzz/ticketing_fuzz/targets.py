@@ -1,7 +1,5 @@
 """The list of the Python server's fuzz targets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial

@@ -5,8 +5,6 @@ hands it over or crashes. It also stops being a holder when its own clock reache
 if it is suspended at the time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

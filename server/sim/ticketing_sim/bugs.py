@@ -13,8 +13,6 @@ With native nodes, each bug's table `rust` is used instead. It patches a copy of
 A bug with a `model` is for the search of every interleaving, and needs no `seeds`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

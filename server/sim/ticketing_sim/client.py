@@ -1,7 +1,5 @@
 """Simulates client programs by running the Python client's core without real sockets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import TYPE_CHECKING, Any

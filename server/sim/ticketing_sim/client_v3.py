@@ -3,8 +3,6 @@
 These clients send one request at a time and never send keep-alive pings.
 """
 
-from __future__ import annotations
-
 from random import Random
 from struct import Struct
 from typing import TYPE_CHECKING

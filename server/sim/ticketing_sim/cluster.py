@@ -1,7 +1,5 @@
 """Simulates a cluster's nodes and their connections, and checks that the nodes agree."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

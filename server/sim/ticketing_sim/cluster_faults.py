@@ -1,7 +1,5 @@
 """Injects random faults into a cluster's nodes, disks and internal network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import permutations
 from typing import TYPE_CHECKING

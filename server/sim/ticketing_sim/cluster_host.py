@@ -3,8 +3,6 @@
 It runs the server's node and storage code without sockets or threads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import replace
@@ -293,7 +291,7 @@ class ClusterHost(Host):
         self.begin_turn()
         try:
             file, checksum = self.node.rebuild_snapshot(index)
-        except (ValueError, FileNotFoundError):
+        except ValueError, FileNotFoundError:
             # Another snapshot was installed in the meantime, or the previous file is bad.
             if (previous := self.node.raft.snapshot) is not None:
                 self._file_of(previous)

@@ -1,7 +1,5 @@
 """The failure of a comparison between the Python node and its port to Rust."""
 
-from __future__ import annotations
-
 from dataclasses import fields, is_dataclass
 
 _SHOWN_CHARS = 300

@@ -4,8 +4,6 @@ A disaster comes last in a run, because it ends the cluster's history. In each o
 is suspended holds a key which the new cluster has never heard of, and another client asks for it.
 """
 
-from __future__ import annotations
-
 from itertools import count
 
 from ticketing._core.records import HeldTicket

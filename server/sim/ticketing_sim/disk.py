@@ -6,8 +6,6 @@ sync, a crash rolls back some of the most recent directory changes, as on a jour
 Within a file, each unsynced sector is kept, lost or corrupted at random.
 """
 
-from __future__ import annotations
-
 import errno
 from random import Random
 

@@ -1,7 +1,5 @@
 """Simulates the thread that writes to a node's store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -84,7 +82,7 @@ class DiskWriter:
             try:
                 for write in self._writing:
                     self._perform(write)
-            except (Crashed, OSError):
+            except Crashed, OSError:
                 host.world.count("crash in a disk step")
 
     def prepare(self) -> None:

@@ -1,7 +1,5 @@
 """Injects random client, server and network faults, and repairs them after a while."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -1,8 +1,6 @@
 """Simulates a server process. Like `driver.listener`, it connects a dispatcher to sockets and
 timers."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from itertools import count
 from random import Random

@@ -3,8 +3,6 @@
 The programs also occasionally abandon a request, or ask who holds a key.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 

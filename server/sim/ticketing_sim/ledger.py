@@ -5,8 +5,6 @@ the same index, and end up in the same state. Leaders' replies must match the re
 those entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

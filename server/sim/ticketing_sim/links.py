@@ -1,7 +1,5 @@
 """Checks that a cluster serves on half-broken links whenever a healthy majority could."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import permutations
 

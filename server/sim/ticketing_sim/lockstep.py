@@ -4,8 +4,6 @@ The Rust core gets the random numbers that the Python core has drawn in the same
 all of them. Only Python's results are passed on, so a seed plays as it does without lockstep.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from operator import attrgetter

@@ -5,8 +5,6 @@ path, messages are silently dropped. Stream data is held until the path reopens,
 kernel would retransmit it.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from random import Random

@@ -3,8 +3,6 @@
 The checkers get only the views, which can't change a node. The host and the faults get a `Node`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 

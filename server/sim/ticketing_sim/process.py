@@ -1,7 +1,5 @@
 """The base class for simulated programs, which can be suspended and killed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The code with which a host starts, and the settings that make rare events frequent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs the Python node on a simulated host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 

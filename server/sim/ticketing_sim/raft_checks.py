@@ -3,8 +3,6 @@
 Most checks only look at the entries that were just saved or applied, so they are fast.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Runs one simulation per seed, using all CPU cores, and summarises the results."""
 
-from __future__ import annotations
-
 import os
 import time
 import traceback

@@ -3,8 +3,6 @@
 The tools import this module before anything is installed, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

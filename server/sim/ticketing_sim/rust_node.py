@@ -1,7 +1,5 @@
 """Runs the Rust node on a simulated host, the way ticketingd's driver runs it on a real one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
@@ -98,7 +96,7 @@ class RustNode(ticketing_rust_node.Node):
 def _unless_failed(make: Callable[[], tuple[bytes, bytes]]) -> tuple[bytes, bytes] | None:
     try:
         return make()
-    except (ValueError, FileNotFoundError):
+    except ValueError, FileNotFoundError:
         return None
 
 

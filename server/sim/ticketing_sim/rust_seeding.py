@@ -1,7 +1,5 @@
 """Injects bugs into a copy of the Rust node. A patch's `module` is a path in `node/src`."""
 
-from __future__ import annotations
-
 import fcntl
 import shutil
 import sys

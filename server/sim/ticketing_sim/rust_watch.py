@@ -1,7 +1,5 @@
 """Lets the simulator inspect the compiled lock table when the server is in memory mode."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The simulator's event queue and per-machine clocks. The clocks simulate drift."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from heapq import heappop, heappush

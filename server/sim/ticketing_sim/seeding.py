@@ -5,8 +5,6 @@ modified. The code to be replaced must occur exactly once in its module. This mo
 any module that might be patched.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from collections.abc import Sequence

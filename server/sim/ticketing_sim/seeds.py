@@ -4,8 +4,6 @@ These include a fixed range of seeds, seeds that have exposed bugs before, and n
 seeds.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from hashlib import blake2b

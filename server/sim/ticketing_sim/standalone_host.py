@@ -1,7 +1,5 @@
 """Simulates a server in memory mode."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ A connection consists of two pipes. If one side resets the connection while the 
 the other side may never find out.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from ticketing_sim.network import Network, Pipe, Reader

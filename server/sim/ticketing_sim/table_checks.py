@@ -5,8 +5,6 @@ table before and after a step, and verify that the changes are consistent with t
 They can't detect a violation that appears and disappears within one step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ticketing_server.protocol import wire

@@ -1,7 +1,5 @@
 """Converts the entire contents of a lock table to a form that is easy to check."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_server.table.python.lock_table import LockTable

@@ -1,7 +1,5 @@
 """Checks that a follower gets its snapshot over a slow link, or if the leader's file is bad."""
 
-from __future__ import annotations
-
 from ticketing_server.storage.records import SNAPSHOT_PREFIX
 
 from ticketing_sim.cluster_host import ClusterHost

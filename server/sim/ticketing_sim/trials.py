@@ -4,8 +4,6 @@ Random faults overlap, so no progress can be demanded while they last. A trial t
 them, on the state that they have left behind, with everything else repaired.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 

@@ -5,8 +5,6 @@ of the files as they were before the call. It must make the same changes in the 
 of them fails if it has failed for Python.
 """
 
-from __future__ import annotations
-
 import builtins
 import errno
 from collections import deque

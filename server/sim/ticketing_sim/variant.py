@@ -1,7 +1,5 @@
 """Says which implementations and clocks a run uses, and draws the code for each start."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_sim.program import Program

@@ -3,8 +3,6 @@
 It creates servers and clients, injects faults, and checks that the system eventually becomes idle.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import TextIO

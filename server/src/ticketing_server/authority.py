@@ -3,8 +3,6 @@
 Importing this module loads `cryptography`, so import it only when it is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Builds the startup banner and the contents of the ready file."""
 
-from __future__ import annotations
-
 import os
 import shlex
 

@@ -3,8 +3,6 @@
 The command creates an authority, and certificates for both servers and clients.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -1,7 +1,5 @@
 """Chooses ports for the servers that tests start."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

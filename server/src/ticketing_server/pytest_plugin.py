@@ -1,7 +1,5 @@
 """Fixtures that start lock servers. pytest discovers these fixtures automatically."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """Hands the contents of reloaded files to the server's components, and logs each reload."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

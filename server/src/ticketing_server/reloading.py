@@ -4,8 +4,6 @@ Files are polled in a thread, so that a hung file system can't block the event l
 be used, its old contents stay in use, and the failure is reported until the file is repaired.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
@@ -236,7 +234,8 @@ class AccessFiles:
             left = tuple(secret for secret in in_use.secrets if secret.value in values)
             return Access(left, in_use.rules, failure, str(error))
         if failure:
-            return Access(tuple(map(access.narrower, secrets, found.secrets)), found.rules, failure)
+            narrowed = tuple(map(access.narrower, secrets, found.secrets, strict=True))
+            return Access(narrowed, found.rules, failure)
         return found
 
     def _restricted(self, secrets: tuple[Secret, ...]) -> Access:

@@ -1,7 +1,5 @@
 """Helpers for running a server on the current event loop and making raw admin calls."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any

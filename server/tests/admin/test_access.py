@@ -3,8 +3,6 @@
 Access control covers secrets, TLS and client certificates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

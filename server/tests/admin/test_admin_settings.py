@@ -1,7 +1,5 @@
 """Tests that invalid admin settings are rejected, and that each error suggests a fix."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

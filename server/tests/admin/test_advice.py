@@ -1,7 +1,5 @@
 """Tests that the commands name the real cause of an error."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -1,7 +1,5 @@
 """Tests each admin call in memory mode, over loopback and over a Unix socket."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import stat

@@ -1,7 +1,5 @@
 """Tests what only the Python tool does: its imports, its bugs, and what it asks of a server."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import subprocess

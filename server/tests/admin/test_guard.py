@@ -1,7 +1,5 @@
 """Tests the authorisation of admin calls."""
 
-from __future__ import annotations
-
 from ticketing_server.admin.guard import Guard, bearer
 from ticketing_server.settings.secrets import Secret
 

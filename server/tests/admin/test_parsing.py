@@ -1,7 +1,5 @@
 """Tests argument parsing, including invalid input and keys pasted from the output."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the exact formatting of the admin command's table output."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests which address the admin command connects to and which secret it presents."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 from pathlib import Path
 

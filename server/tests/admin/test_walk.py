@@ -4,8 +4,6 @@ Each page is built incrementally. It must match a page built in a single step, a
 correct if the table changes between steps.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from struct import pack

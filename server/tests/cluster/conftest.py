@@ -1,7 +1,5 @@
 """Runs each test on the Python node and on the Rust node, unless a mark says why it can't."""
 
-from __future__ import annotations
-
 import os
 from importlib.util import find_spec
 from typing import Any

@@ -1,7 +1,5 @@
 """The usual reasons why a test doesn't run on the Rust node. `only_python` gives any other."""
 
-from __future__ import annotations
-
 from tests.programs.marks import only_python
 
 uses_version_3 = only_python("The Rust node has no protocol version 3.")

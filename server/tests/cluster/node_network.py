@@ -1,7 +1,5 @@
 """An in-memory cluster of Python or Rust nodes, whose disks, network and clients tests drive."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from importlib.util import find_spec
 from random import Random

@@ -1,7 +1,5 @@
 """Builds the logs and messages that a test sends to a `ScriptedHost` in the name of its peers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing_server.cluster import snapshot_file

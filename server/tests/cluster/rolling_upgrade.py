@@ -1,7 +1,5 @@
 """The steps of a rolling upgrade of an in-memory cluster."""
 
-from __future__ import annotations
-
 from ticketing_sim.program import Program
 
 from tests.cluster.node_network import SECOND, Host, Network, founded

@@ -1,7 +1,5 @@
 """Gives the Rust node the interface of `ClusterNode` and `Interpreter` that `node_network` uses."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import count

@@ -1,7 +1,5 @@
 """Runs the Python node or the Rust node on a store in memory, while a test plays its peers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import count, permutations
 from random import Random

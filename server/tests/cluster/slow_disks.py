@@ -1,7 +1,5 @@
 """Gives the nodes of an in-memory cluster disks whose syncs take simulated time."""
 
-from __future__ import annotations
-
 from tests.cluster.node_network import MS, Host, Network
 from tests.dispatcher.dispatcher_driver import Peered
 

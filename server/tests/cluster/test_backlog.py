@@ -1,7 +1,5 @@
 """Tests that a follower which applies entries slowly holds its leader back."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster import backlog
 from ticketing_server.raft.timing import Windows

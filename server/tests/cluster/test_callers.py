@@ -1,7 +1,5 @@
 """Tests how long callers wait for a disk whose syncs take a fixed time. Time is simulated."""
 
-from __future__ import annotations
-
 import heapq
 from random import Random
 from statistics import mean

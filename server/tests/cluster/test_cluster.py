@@ -1,7 +1,5 @@
 """Tests bootstrap, elections, replication and redirects with three in-process nodes."""
 
-from __future__ import annotations
-
 from ticketing_server.protocol import constants_gen as c
 from ticketing_sim.program import Program
 from ticketing_sim.python_node import PYTHON

@@ -1,7 +1,5 @@
 """Tests when replicas are compared, and that the replies behind their checksums are frozen."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a draining leader grants nothing to the connections that it has closed."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_sim.program import Program
 

@@ -1,7 +1,5 @@
 """Tests that a durable server behaves like an in-memory one but persists its state."""
 
-from __future__ import annotations
-
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.raft.messages import HardState
 from ticketing_sim.program import Program

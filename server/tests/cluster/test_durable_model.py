@@ -1,7 +1,5 @@
 """Tests that a single server gives the same replies in memory mode and durable mode."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

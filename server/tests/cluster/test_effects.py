@@ -1,7 +1,5 @@
 """Tests the order of a node's I/O operations, and which of them wait for a disk sync."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that all nodes decode log entry payloads identically and reject corrupt ones."""
 
-from __future__ import annotations
-
 from random import Random
 from struct import pack
 

@@ -3,8 +3,6 @@
 The nodes must all converge on the same state without raising an exception.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

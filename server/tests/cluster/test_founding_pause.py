@@ -1,7 +1,5 @@
 """Tests the founding of a cluster with a restart grace, which begins with a snapshot."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster.founding import paused_start
 from ticketing_server.cluster.replica import Replica

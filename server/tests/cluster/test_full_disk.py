@@ -1,7 +1,5 @@
 """Tests what a durable server does with its clients while its log can't grow."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c

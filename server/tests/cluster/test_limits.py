@@ -1,7 +1,5 @@
 """Tests how much input a node accepts at once, and what it does when its disk is full."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster import node, proposals
 from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX

@@ -1,7 +1,5 @@
 """Tests that a node keeps its log within the limit, however late its snapshots are."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

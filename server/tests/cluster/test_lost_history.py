@@ -5,8 +5,6 @@ term 4 up to index 71. See "A leader that lacks a committed entry" and "Comparin
 spec/FORMATS.md. Without an alarm, nobody would learn that held keys are being granted again.
 """
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster.values import SnapshotPolicy
 from ticketing_server.raft.timing import Windows

@@ -1,7 +1,5 @@
 """Tests bootstrapping a cluster and replacing permanently lost nodes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the explanation that a node gives when it has no leader."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster.no_leader import why
 from ticketing_server.peers.messages import PeerHello

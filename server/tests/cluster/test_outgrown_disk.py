@@ -1,7 +1,5 @@
 """Tests how a node ends leases, and recovers, if its snapshot doesn't fit on its disk."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

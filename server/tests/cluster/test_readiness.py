@@ -1,7 +1,5 @@
 """Tests that a node is ready only while the cluster can rely on it."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster import readiness
 from ticketing_server.raft.messages import ADD

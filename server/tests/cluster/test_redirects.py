@@ -1,7 +1,5 @@
 """Tests that the nodes notice clients that can't reach the leader."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster.redirects import CLIENTS_MAX, Redirects
 from ticketing_sim.program import Program

@@ -1,7 +1,5 @@
 """Tests that two followers let a crowd through before its leases end."""
 
-from __future__ import annotations
-
 import heapq
 import random
 

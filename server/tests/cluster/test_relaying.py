@@ -1,7 +1,5 @@
 """Tests for which clients a follower relays, and for how long."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster import relaying
 from ticketing_server.cluster.redirects import Redirects

@@ -1,7 +1,5 @@
 """Tests that a follower whose disk was set back to an older copy never counts again."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a slow disk makes a server slow, but doesn't stop it."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_sim.program import Program

@@ -1,7 +1,5 @@
 """Tests clusters on links that pass heartbeats but no large entries, as with a wrong MTU."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count, pairwise
 

@@ -1,7 +1,5 @@
 """Tests how snapshots are taken, checked against the node's state and sent to peers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from zlib import crc32
 

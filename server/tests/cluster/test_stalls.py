@@ -4,8 +4,6 @@ As in test_attacks.py, work is measured in function calls. A node can't respond 
 a long turn (event loop iteration), and an unresponsive leader loses its leadership.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from struct import pack

@@ -1,7 +1,5 @@
 """Tests how a cluster agrees on the table version while its nodes are upgraded."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.cluster import entries
 from ticketing_server.protocol.constants_gen import ERROR_FORBIDDEN

@@ -1,7 +1,5 @@
 """Tests that the operator can see which nodes an upgrade waits for."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -3,8 +3,6 @@
 These clients stay connected when the leader changes.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing_server.cluster.leadership import UNKNOWN_SLOT

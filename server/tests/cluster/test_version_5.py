@@ -1,7 +1,5 @@
 """Tests limits, inspect requests, labels and restricted secrets on nodes with a log."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Traffic that clients send to the nodes of an in-memory cluster."""
 
-from __future__ import annotations
-
 from ticketing_spec.codec import encode
 
 from tests.cluster.node_network import Host, Network, granted

@@ -3,8 +3,6 @@
 The entries resemble real traffic, but contain more faults.
 """
 
-from __future__ import annotations
-
 from random import Random
 from struct import pack
 

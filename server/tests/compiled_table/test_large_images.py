@@ -1,7 +1,5 @@
 """Tests loading a large snapshot image into the compiled lock table."""
 
-from __future__ import annotations
-
 import time
 from struct import pack
 from threading import Thread

@@ -1,7 +1,5 @@
 """Tests the memory use of the compiled lock table."""
 
-from __future__ import annotations
-
 import ctypes
 import gc
 from struct import pack

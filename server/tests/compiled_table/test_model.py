@@ -1,7 +1,5 @@
 """Runs the model-based tests to compare the compiled lock table with the model."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

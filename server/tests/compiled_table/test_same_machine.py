@@ -6,8 +6,6 @@ and serialised state must match.
 To try new seeds, run this file as a script and pass the number of seconds to run for.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import Counter

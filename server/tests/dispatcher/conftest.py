@@ -1,7 +1,5 @@
 """Fixtures for the dispatcher's tests."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

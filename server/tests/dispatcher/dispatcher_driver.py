@@ -1,7 +1,5 @@
 """Drives the memory-mode dispatcher with a manual clock and the spec's codec."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any

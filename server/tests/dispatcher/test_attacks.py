@@ -4,8 +4,6 @@ Work is measured in function calls per event loop iteration, so the results don'
 machine or its load.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from struct import pack

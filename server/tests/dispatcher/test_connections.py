@@ -1,7 +1,5 @@
 """Tests the dispatcher's per-connection state."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.dispatcher.connections import (
     DENIED,

@@ -1,7 +1,5 @@
 """Tests the contents and cost of the /status overview when the lock table is large."""
 
-from __future__ import annotations
-
 import ticketing.sync
 from ticketing_server.dispatcher.interface import TicketInfo, WaiterInfo
 from ticketing_server.protocol import constants_gen as c

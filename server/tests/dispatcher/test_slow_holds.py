@@ -1,7 +1,5 @@
 """Tests which holds and waits are reported, and how their holders are named."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.dispatcher import departures
 from ticketing_server.protocol.limits import Limits

@@ -1,7 +1,5 @@
 """Tests the memory-mode dispatcher at the byte level, with a manual clock."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the memory-mode dispatcher's handshake: secrets, MACs, limits and take-over."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

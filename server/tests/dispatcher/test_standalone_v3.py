@@ -1,7 +1,5 @@
 """Tests version 3 sessions with the memory-mode dispatcher."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.dispatcher.interface import Peer
 

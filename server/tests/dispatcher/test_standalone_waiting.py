@@ -1,7 +1,5 @@
 """Tests deadlines and detached waiters in the memory-mode dispatcher, with a manual clock."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits

@@ -1,7 +1,5 @@
 """Fixtures for the driver's tests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """Runs a server and its clients on the test's own event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable, Coroutine

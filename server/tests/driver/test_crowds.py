@@ -1,7 +1,5 @@
 """Tests connection bursts so large that the server can't greet every client in time."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

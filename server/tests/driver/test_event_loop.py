@@ -1,7 +1,5 @@
 """Tests which event loop is used with and without uvloop."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

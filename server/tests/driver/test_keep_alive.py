@@ -1,7 +1,5 @@
 """Tests how a busy node treats keep-alive pings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests the listener on real sockets, with both uvloop and the default asyncio loop."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

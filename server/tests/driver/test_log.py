@@ -1,7 +1,5 @@
 """Tests how the logger formats lines, omits sensitive data and handles event floods."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

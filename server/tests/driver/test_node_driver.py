@@ -1,7 +1,5 @@
 """Tests the Python node's driver from inside: its errors, snapshots and warnings."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import threading

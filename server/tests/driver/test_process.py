@@ -1,7 +1,5 @@
 """Tests the limit on open files, and what the garbage collector may skip."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import resource

@@ -1,7 +1,5 @@
 """Tests that the listener spreads a flood of requests over many event loop iterations."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 from struct import pack

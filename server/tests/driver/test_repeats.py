@@ -1,7 +1,5 @@
 """Tests which lines about contended keys count as repeats."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.driver.logger import BURST_LINES, Logger
 from ticketing_server.driver.repeats import REMEMBERED_MAX, Repeats

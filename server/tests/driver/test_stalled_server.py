@@ -3,8 +3,6 @@
 `programs/clients/test_frozen_server.py` stops real processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 This applies in every storage mode. Other errors must leave the server running.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from pathlib import Path

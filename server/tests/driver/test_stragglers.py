@@ -1,7 +1,5 @@
 """Tests when a turn waits for requests that arrive while it reads."""
 
-from __future__ import annotations
-
 import select
 
 import pytest

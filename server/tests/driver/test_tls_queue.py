@@ -1,7 +1,5 @@
 """Tests the queue of new TLS connections. `programs/tls/test_tls_crowd.py` tests its order."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

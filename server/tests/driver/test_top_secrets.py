@@ -1,7 +1,5 @@
 """Tests how the log finds the secret that uses the most of a limit."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Converts the fields of the spec's stored and peer formats to the server's values."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Tests that the spec's decoder reads every byte that the released servers stored."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from pathlib import Path

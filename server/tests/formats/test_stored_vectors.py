@@ -1,7 +1,5 @@
 """Tests that the server reads and writes the spec's vectors of what it stores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 from hashlib import blake2b

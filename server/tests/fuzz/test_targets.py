@@ -1,7 +1,5 @@
 """Runs the fuzz targets on their seeds and on every input that has exposed a bug."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

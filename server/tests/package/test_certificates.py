@@ -3,8 +3,6 @@
 The certificates must work for a TLS cluster, and existing files must never be overwritten.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import ssl

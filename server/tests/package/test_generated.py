@@ -1,7 +1,5 @@
 """Checks that the generated files are up to date."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tools.generate import server_files as generated

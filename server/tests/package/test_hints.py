@@ -1,7 +1,5 @@
 """Runs the commands that the programs suggest, in a shell whose PATH lacks the programs."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

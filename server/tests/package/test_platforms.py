@@ -1,7 +1,5 @@
 """Tests the commands as they start on Windows, which lacks modules that the server needs."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Tests the choice of ports for the servers that tests start."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -3,8 +3,6 @@
 These modules must receive the current time, input data and random numbers as arguments.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Checks the documented settings and dependencies against the code."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests how the Python server polls its files, and reminds of a broken one."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

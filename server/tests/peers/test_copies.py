@@ -1,7 +1,5 @@
 """Tests the rule that tells a copied node from one that has restarted."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.peers.copies import Copies
 from ticketing_server.peers.handshake import CONTROL, Hello

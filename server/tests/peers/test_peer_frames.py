@@ -1,7 +1,5 @@
 """Tests that peer messages round-trip, and that corrupted ones are never accepted."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Tests the beginning of a relay, on the follower and on the leader."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.peers import frames
 from ticketing_server.peers.handshake import RELAY, Handshake, Hello

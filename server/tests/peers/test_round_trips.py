@@ -1,7 +1,5 @@
 """Tests how a node measures the round trip to its peers."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.peers.frames import ECHO, ECHO_REPLY, BadFrame, FrameReader
 from ticketing_server.peers.round_trips import SAMPLES, RoundTrip, of_majority, recent_to_majority

@@ -1,7 +1,5 @@
 """Runs an admin command with either tool."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Starts either server on a data directory, and looks at it as a client or an operator would."""
 
-from __future__ import annotations
-
 import struct
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds requests that a client sends in bulk, to fill a server."""
 
-from __future__ import annotations
-
 import itertools
 import ssl
 import struct

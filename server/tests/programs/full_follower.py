@@ -1,7 +1,5 @@
 """Starts a cluster in which one follower's disk is full."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

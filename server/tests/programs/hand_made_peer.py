@@ -1,7 +1,5 @@
 """A peer in slot 1 that a test steers frame by frame, beside a real node of either program."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

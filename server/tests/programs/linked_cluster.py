@@ -1,7 +1,5 @@
 """Runs a cluster whose frames pass through relays, which can delay, change or drop them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable, Iterable

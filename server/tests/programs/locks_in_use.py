@@ -1,7 +1,5 @@
 """Runs test clients on a background thread, where they hold or wait for keys."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Iterator, Mapping

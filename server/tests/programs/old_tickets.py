@@ -1,7 +1,5 @@
 """Gives a server tickets that are an hour old, so that a test can make them stuck at once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ticketing_server.cluster.entries import TICK, encode_noop

@@ -1,7 +1,5 @@
 """Makes a server's system calls fail, with strace."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -35,7 +33,7 @@ def injected(pid: int, calls: str, fault: str, *more: str) -> Iterator[None]:
             try:
                 threads = Path(f"/proc/{pid}/task").glob("*/status")
                 return all(f"TracerPid:\t{tracer.pid}\n" in it.read_text() for it in threads)
-            except (FileNotFoundError, ProcessLookupError):  # A thread has just ended.
+            except FileNotFoundError, ProcessLookupError:  # A thread has just ended.
                 return False
 
         try:

@@ -1,7 +1,5 @@
 """A cluster in which a test's clients behave as if they couldn't reach the leader."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -103,5 +101,5 @@ def wait_until_closed(client: PlainClient) -> None:
     try:
         while client.read(1 << 16):
             pass
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         pass

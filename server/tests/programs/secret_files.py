@@ -1,7 +1,5 @@
 """Writes a server's secret and access files, and checks which secrets it accepts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen

@@ -1,7 +1,5 @@
 """Makes a server store a snapshot, and damages the file."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

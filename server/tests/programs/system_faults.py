@@ -1,7 +1,5 @@
 """Gives a server process a faulty disk or resolver, or a kernel that lacks socket options."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Encodes version 3 requests and decodes the replies, with the spec's codec."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing_spec import load_spec

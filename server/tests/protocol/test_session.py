@@ -1,7 +1,5 @@
 """Tests a version 4 session's handshake and framing, with input split at every offset."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

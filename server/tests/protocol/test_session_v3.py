@@ -1,7 +1,5 @@
 """Tests version 3 sessions in isolation, with the input split at every offset."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import random

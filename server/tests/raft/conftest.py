@@ -1,7 +1,5 @@
 """Lets a test run its Raft cores in lockstep with the Rust core."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 import pytest

@@ -1,7 +1,5 @@
 """Builds the messages that a test sends to node 1, with defaults for the incidental fields."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from ticketing_server.raft.messages import (

@@ -5,8 +5,6 @@ message, tick, sync or fault), the affected node is checked. Only new entries ar
 the node's log has been replaced.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from heapq import heappop, heappush

@@ -36,8 +36,6 @@ Commands
     unreachable N M             N's driver reports a broken connection to M
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Runs a simulated cluster of Raft cores through the faults that a seed selects."""
 
-from __future__ import annotations
-
 from ticketing_server.raft.timing import MS
 
 from tests.raft.raft_network import Network, Violation

@@ -3,8 +3,6 @@
 With the fixture `both_cores`, each call is repeated on the Rust core.
 """
 
-from __future__ import annotations
-
 from itertools import repeat
 
 from ticketing_server.raft.configuration import Configuration

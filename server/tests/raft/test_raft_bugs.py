@@ -4,8 +4,6 @@ Each bug must be caught either by the randomised simulation, within a given numb
 scripted scenario.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pytest
@@ -252,7 +250,7 @@ def seeds_until_found(most: int) -> int | None:
     for seed in range(most):
         try:
             run_seed(seed)
-        except (Violation, AssertionError, ValueError):
+        except Violation, AssertionError, ValueError:
             return seed + 1
     return None
 
@@ -269,6 +267,6 @@ def test_a_scenario_exposes_a_planted_bug(bug: Patch, monkeypatch: pytest.Monkey
     bug(monkeypatch)
     try:
         found = rewritten(expected)
-    except (Violation, AssertionError, ValueError):
+    except Violation, AssertionError, ValueError:
         return
     assert found != expected

@@ -1,7 +1,5 @@
 """Tests that a node stops if its leader has another entry in the place of a committed one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests founding, proposals, replication, compaction and timers on a single Raft core."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.raft.core import founding_entry
 from ticketing_server.raft.messages import (

@@ -1,7 +1,5 @@
 """Tests when a node campaigns, when it votes, and to whom a leader hands over."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.core import Raft, founding_entry

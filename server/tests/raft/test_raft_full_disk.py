@@ -1,7 +1,5 @@
 """Tests that a node with a full disk can vote, but can't lead or accept new entries."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.raft.messages import (
     BATCH,

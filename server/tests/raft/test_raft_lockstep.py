@@ -1,7 +1,5 @@
 """Tests that the Rust core has Python's defaults, and that lockstep notices what it should."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from inspect import isfunction
 from itertools import count

@@ -1,7 +1,5 @@
 """Tests the Raft log's indexing, conflict handling, compaction and log matching."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.raft.log import Log
 from ticketing_server.raft.messages import BATCH, ENTRY_OVERHEAD_BYTES, Entry

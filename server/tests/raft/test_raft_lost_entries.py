@@ -1,7 +1,5 @@
 """Tests how a leader and a follower notice that the follower has lost synced entries."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.raft.messages import Reverted
 from ticketing_server.raft.timing import MS

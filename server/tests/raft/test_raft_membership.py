@@ -1,7 +1,5 @@
 """Tests configurations, learners and the replacement of a silent member."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.raft.configuration import (
     Configuration,

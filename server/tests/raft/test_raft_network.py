@@ -1,7 +1,5 @@
 """Runs the Raft core under random faults, checking the invariants after every event."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

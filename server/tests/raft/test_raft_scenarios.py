@@ -1,7 +1,5 @@
 """Checks each scenario's output; `raft_scenario.py --rewrite` updates the files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

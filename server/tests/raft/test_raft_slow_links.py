@@ -1,7 +1,5 @@
 """Tests timeout extensions, contested elections and late votes on slow links."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that no release's fixtures are left out of the tests that open them."""
 
-from __future__ import annotations
-
 import json
 
 from tools.builds.released import LAST

@@ -1,7 +1,5 @@
 """Tests that the Rust node starts on what each release stored, and has the same state as Python."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from itertools import count, permutations

@@ -1,7 +1,5 @@
 """Loads settings from flags and variables, and reads the error messages."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests the access file's format, and how its rules are matched with secrets."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.settings import access
 from ticketing_server.settings.access import parse_rules, restrict, without_rule, without_secret

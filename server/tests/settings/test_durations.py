@@ -1,7 +1,5 @@
 """Runs the cases in `spec/durations.txt`, which all three commands share."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.admin.cli.parsing import DURATION
 from ticketing_server.settings.values import parse_duration_ms

@@ -1,7 +1,5 @@
 """Tests `--max-memory`: its syntax, the limits that it derives, and the warnings at start."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

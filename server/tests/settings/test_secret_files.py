@@ -1,7 +1,5 @@
 """Runs the cases in `spec/secret-files.txt`, which the server shares with every client."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.settings import secrets
 from ticketing_server.settings.secrets import parse_secrets

@@ -1,7 +1,5 @@
 """Tests settings in the forms in which env files deliver them, and the advice for wrong ones."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests loading and reloading TLS files, and the errors for invalid ones."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import ssl

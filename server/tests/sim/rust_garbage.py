@@ -1,7 +1,5 @@
 """A fixture for the folders whose tests create objects of `ticketing_rust_node`."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 

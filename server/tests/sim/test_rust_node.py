@@ -1,7 +1,5 @@
 """Tests the Rust node's evicted payloads in an order of events that seeds seldom have."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

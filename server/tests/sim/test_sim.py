@@ -1,7 +1,5 @@
 """Tests the simulator's checks, its determinism and its bug injection patches."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

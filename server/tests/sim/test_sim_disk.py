@@ -1,7 +1,5 @@
 """Tests that the simulated disk loses only the data that it is allowed to lose."""
 
-from __future__ import annotations
-
 import errno
 from random import Random
 

@@ -1,7 +1,5 @@
 """Runs short seeds with the Rust node, and with the Rust core in lockstep."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

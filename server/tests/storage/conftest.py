@@ -1,7 +1,5 @@
 """Lets a module's tests cover the Rust store too."""
 
-from __future__ import annotations
-
 from importlib.util import find_spec
 
 import pytest

@@ -4,8 +4,6 @@ Each entry's contents are derived from its index, so a test that reads the direc
 knows what to expect. The index also serves as the sequence number of the `Save`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

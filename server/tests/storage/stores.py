@@ -1,7 +1,5 @@
 """Opens stores with small segments, fills their logs, and locates the groups of records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 

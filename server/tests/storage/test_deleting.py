@@ -1,7 +1,5 @@
 """Tests that deleting a large file doesn't block the log or damage other data."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import closing

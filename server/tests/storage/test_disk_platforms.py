@@ -1,7 +1,5 @@
 """Tests a real data directory on systems that sync, lock and fail differently."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -3,8 +3,6 @@
 The tests also cover syncs that falsely report success after an earlier failure.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

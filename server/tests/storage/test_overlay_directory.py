@@ -3,8 +3,6 @@
 It must still be possible to read the written data back.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ The tests kill a writer, start a second writer on the same directory, and read t
 being written.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

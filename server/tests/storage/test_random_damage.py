@@ -1,7 +1,5 @@
 """Tests that after random corruption, a store either recovers or refuses to open."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

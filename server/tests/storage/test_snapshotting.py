@@ -1,7 +1,5 @@
 """Tests the snapshot helper process, and other reads, while the store is open and in use."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

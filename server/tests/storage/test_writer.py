@@ -1,7 +1,5 @@
 """Tests the writer thread: batching, ordering and notifications to the event loop."""
 
-from __future__ import annotations
-
 import errno
 import os
 import threading

@@ -1,7 +1,5 @@
 """Generates random store workloads, and tracks the possible on-disk states."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import NamedTuple
 

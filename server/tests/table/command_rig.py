@@ -1,7 +1,5 @@
 """Drives the Python lock table with parsed commands."""
 
-from __future__ import annotations
-
 from struct import pack
 
 from ticketing_server.protocol.commands import CONNECT_COMMAND

@@ -1,7 +1,5 @@
 """Fixtures for the lock table's tests."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table

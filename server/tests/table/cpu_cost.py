@@ -1,7 +1,5 @@
 """Measures CPU time, to compare the cost of an operation in a small and a large table."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Drives either lock table with encoded requests."""
 
-from __future__ import annotations
-
 from struct import pack
 from typing import Any
 

@@ -3,8 +3,6 @@
 These checks share no code with the tables or the model, which could all be wrong together.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import combinations
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Generates commands, and feeds them to the lock table and to the spec's model."""
 
-from __future__ import annotations
-
 import random
 from struct import pack
 

@@ -1,7 +1,5 @@
 """Builds tables with every kind of state, and their whole and damaged images."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import pack
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Adds semaphores, readers, inspect requests, labels and prefixes to the model's commands."""
 
-from __future__ import annotations
-
 from random import Random
 from struct import pack
 

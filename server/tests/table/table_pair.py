@@ -1,7 +1,5 @@
 """Runs the same commands on real lock tables and the model, and compares the results."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from struct import pack, unpack_from

@@ -1,7 +1,5 @@
 """Tests `Deadlines` against a sorted list, and checks its CPU and memory use."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeVar
 

@@ -4,8 +4,6 @@ Once an item's deadline has passed, the table must treat it as expired, even if 
 removed yet.
 """
 
-from __future__ import annotations
-
 from struct import pack
 
 import pytest

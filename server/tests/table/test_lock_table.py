@@ -7,8 +7,6 @@ several runs. The allowed ratio is high enough to tolerate a busy machine, but l
 cost that grows with the queue length.
 """
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 from struct import pack

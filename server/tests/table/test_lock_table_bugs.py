@@ -4,8 +4,6 @@ Each bug is an in-memory edit to one method's source. If the text to replace doe
 once in that method, the edit needs updating.
 """
 
-from __future__ import annotations
-
 import inspect
 import struct
 import sys
@@ -291,9 +289,7 @@ def seed(monkeypatch: pytest.MonkeyPatch, method: Callable[..., Any], find: str,
     assert source.count(find) == 1, f"stale: {method.__qualname__} has {source.count(find)}: {find}"
     module = sys.modules[method.__module__]
     namespace: dict[str, Any] = {}
-    exec(
-        "from __future__ import annotations\n" + source.replace(find, new), vars(module), namespace
-    )
+    exec(source.replace(find, new), vars(module), namespace)
     owner = getattr(module, method.__qualname__.split(".")[0])
     monkeypatch.setattr(owner, method.__name__, namespace[method.__name__])
 
@@ -306,7 +302,7 @@ def test_the_model_finds_it(
     for number in range(SEEDS_MAX):
         try:
             run_randomly(number)
-        except (AssertionError, AttributeError, KeyError, struct.error):
+        except AssertionError, AttributeError, KeyError, struct.error:
             return
     pytest.fail(f"not found in {SEEDS_MAX} runs")
 

@@ -6,8 +6,6 @@ term changes and reloads from a serialised table. The entire state and all repli
 after each step.
 """
 
-from __future__ import annotations
-
 from struct import pack
 
 import pytest

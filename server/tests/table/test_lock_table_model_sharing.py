@@ -4,8 +4,6 @@ Covers REQ-SHARE-WRITER, REQ-SHARE-SMALLEST, REQ-SHARE-ALONE, REQ-SHARE-RESENT, 
 REQ-INSPECT-COUNTS, REQ-INSPECT-LABEL, REQ-INSPECT-PAUSED, REQ-ACCESS-PREFIX and REQ-ACCESS-SET.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.table.sharing_machine import (

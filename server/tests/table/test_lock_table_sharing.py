@@ -1,7 +1,5 @@
 """Tests both lock tables with more holders than the model test can afford, and their versions."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -3,8 +3,6 @@
 The locking rules themselves are covered by the model-based tests.
 """
 
-from __future__ import annotations
-
 from struct import pack
 
 import pytest

@@ -3,8 +3,6 @@
 The model tests check the result after every step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import pack
 from typing import Any

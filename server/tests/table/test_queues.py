@@ -1,7 +1,5 @@
 """Tests the ordering of a key's queue, and the cost of long queues."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 from ticketing_server.table.link import Link

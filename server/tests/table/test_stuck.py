@@ -3,8 +3,6 @@
 Each test runs on the Python table alone, and on both tables in lockstep.
 """
 
-from __future__ import annotations
-
 import re
 from itertools import count, product
 from struct import pack

@@ -1,7 +1,5 @@
 """Tests which lock table is used with and without the ticketing-engine package."""
 
-from __future__ import annotations
-
 import sys
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Tests that both lock tables count every event, whichever path handles it."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.table.deadlines import MS
 from ticketing_server.table.interface import Table
@@ -22,7 +20,7 @@ def test_every_hold_time_is_recorded(table: Table) -> None:
     for _ in range(200):
         tokens = acquire_all()
         rig.now += MS
-        rig.turn(*map(release, tokens, keys))
+        rig.turn(*map(release, tokens, keys, strict=True))
     acquire_all()
     rig.now += 1_000 * MS
     rig.turn()

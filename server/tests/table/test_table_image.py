@@ -1,7 +1,5 @@
 """Tests lock table serialisation: round trips, and rejection of invalid data."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 
 import pytest

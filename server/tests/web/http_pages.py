@@ -1,7 +1,5 @@
 """Builds the HTTP pages from fake lock data, without running a server."""
 
-from __future__ import annotations
-
 import asyncio
 
 from ticketing_server.dispatcher.interface import Counters, TicketInfo, WaiterInfo

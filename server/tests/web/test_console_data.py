@@ -1,7 +1,5 @@
 """Tests the data behind the console: charts, health, keys and queues."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Coroutine, Iterator

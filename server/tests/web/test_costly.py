@@ -3,8 +3,6 @@
 The more expensive a result is, the longer it stays in the cache.
 """
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.web.costly import CHEAP_S, FRESH_FOR_COSTS, Costly
 

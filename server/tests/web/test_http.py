@@ -1,7 +1,5 @@
 """Tests the contents of the HTTP pages."""
 
-from __future__ import annotations
-
 import json
 import time
 

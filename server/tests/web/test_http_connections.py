@@ -1,7 +1,5 @@
 """Tests that HTTP clients can't exhaust the server's resources or delay health probes."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine

@@ -1,7 +1,5 @@
 """Checks that the Python server has exactly the metrics of the spec."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ticketing_server.dispatcher.interface import Counters

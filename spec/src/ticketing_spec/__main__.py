@@ -1,7 +1,5 @@
 """The spec CLI, with `check`, `diff`, `freeze`, `generate` and `show` subcommands."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """Writes capture files for Wireshark."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from pathlib import Path

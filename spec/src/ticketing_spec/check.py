@@ -4,8 +4,6 @@ Each error is a single line giving the location in the file, the invalid value a
 values.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Sequence

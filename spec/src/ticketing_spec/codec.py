@@ -5,8 +5,6 @@ no I/O and is thread-safe. Integer fields are represented as `int`, `keys` field
 and all other fields as `bytes`. `encode_holders` and `decode_holders` convert a list of holders.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Lists the constants that are generated for every language."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

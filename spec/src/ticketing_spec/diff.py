@@ -6,8 +6,6 @@ released, and changes that could break existing peers are errors. Otherwise, cha
 but never treated as errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path

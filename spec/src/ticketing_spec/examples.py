@@ -1,7 +1,5 @@
 """Generates the examples in PROTOCOL.md."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -5,8 +5,6 @@ Compiling requires Node.js and the Kaitai compiler, and running the parser requi
 harness uses it as an independent decoder.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import shutil

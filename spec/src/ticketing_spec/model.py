@@ -3,8 +3,6 @@
 The model also provides derived values, such as frame sizes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tomllib

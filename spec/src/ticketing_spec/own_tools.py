@@ -1,7 +1,5 @@
 """Finds the tools installed in the user's cache directory by `nox -s toolchains`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

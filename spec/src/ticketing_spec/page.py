@@ -4,8 +4,6 @@ Each marker in a template is replaced with content from the spec. A marker is a 
 rules FRAME }}`. Markers such as `{{ v3 rules FRAME }}` use the version 3 spec.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Chooses typical, boundary and special field values for the golden test vectors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

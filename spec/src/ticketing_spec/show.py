@@ -3,8 +3,6 @@
 Output stops at the first error in a stream.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

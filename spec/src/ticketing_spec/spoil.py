@@ -4,8 +4,6 @@ Each function in `SPOILERS` takes a spec and a direction, and yields (frame name
 frame bytes) tuples. These functions bypass the codec, because it rejects invalid values.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from ticketing_spec import codec

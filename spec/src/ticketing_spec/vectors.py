@@ -1,7 +1,5 @@
 """Creates the golden vectors: valid frames, malformed frames, and hashes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 If the platform supports it, the clock keeps running while the machine is suspended.
 """
 
-from __future__ import annotations
-
 import functools
 import sys
 import time

@@ -1,7 +1,5 @@
 """What `inspect` returns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

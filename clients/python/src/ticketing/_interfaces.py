@@ -3,8 +3,6 @@
 If a function takes a `ClientLike`, you can pass it a real `Client` or a fake one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable
 from contextlib import AbstractAsyncContextManager
 from types import TracebackType

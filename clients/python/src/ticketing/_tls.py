@@ -1,7 +1,5 @@
 """TLS options, contexts and sessions. This module is imported only if a client uses TLS."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl
@@ -99,7 +97,7 @@ def _read_file(options: TlsOptions, option: str) -> bytes:
             raise InvalidArgumentError(f"{what} is not a file")
         with open(path, "rb") as file:
             content = file.read(TLS_FILE_BYTES_MAX + 1)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         hint = unexpanded_hint(os.fspath(path))
         raise InvalidArgumentError(f"{what} is not a file{hint}") from None
     except OSError as error:

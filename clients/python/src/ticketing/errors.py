@@ -5,8 +5,6 @@ Cancelled calls raise the usual exceptions (`asyncio.CancelledError`, `KeyboardI
 out what went wrong, check an error's class or `kind`, never its message.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import ClassVar, TypeVar
 

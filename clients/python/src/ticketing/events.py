@@ -6,8 +6,6 @@ blocking client calls the hook on a separate thread. Exceptions raised by the ho
 otherwise ignored.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar
 

@@ -8,8 +8,6 @@ program sends its other spans. `ticketing hold` is the current span while the bl
 created inside the block are its children.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs an adapter process, sends it commands and reads its responses (see ADAPTER.md)."""
 
-from __future__ import annotations
-
 import queue
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """Parses and formats adapter protocol values (see ADAPTER.md)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Each disk is a tmpfs file system. Mounting one requires Linux and root privileges.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

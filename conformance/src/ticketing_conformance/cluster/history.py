@@ -5,8 +5,6 @@ per line. All times are in nanoseconds. All clients use the same clock, which ke
 the machine is suspended.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Moves a cluster's lead, through the administration service."""
 
-from __future__ import annotations
-
 from ticketing_server.admin.cli.calls import Calls
 from ticketing_server.admin.cli.errors import AdminError
 from ticketing_server.admin.cli.target import Target

@@ -4,8 +4,6 @@ The process prints `ready` when all clients are connected. It writes a history o
 tickets to a file. The secret is read from the TICKETING_SECRET environment variable.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import logging

@@ -3,8 +3,6 @@
 Some cluster tests need these capabilities.
 """
 
-from __future__ import annotations
-
 from ticketing_conformance.cluster import disk, network
 
 

@@ -5,8 +5,6 @@ to each other and to the clients. Links are cut with packet filter rules (nft): 
 closed but go silent, as if a cable had been pulled.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Runs a cluster of local server processes that tests can control individually."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import signal

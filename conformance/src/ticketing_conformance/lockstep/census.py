@@ -1,7 +1,5 @@
 """Notices if the seeds no longer reach some kind of step, frame or outcome."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ticketing_conformance.lockstep.frames import frames_in

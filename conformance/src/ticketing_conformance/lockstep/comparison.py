@@ -3,8 +3,6 @@
 LOCKSTEP.md lists the differences that are allowed, with their reasons.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ticketing_spec.codec import Malformed

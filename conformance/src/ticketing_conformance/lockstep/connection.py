@@ -1,7 +1,5 @@
 """A simulated connection between the core and a node."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A driver with a simulated clock, which connects one core to the model service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ticketing_conformance.lockstep.connection import Connection

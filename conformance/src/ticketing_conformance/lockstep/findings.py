@@ -1,7 +1,5 @@
 """Examines a core on a trace, shrinks a trace that fails, and describes the failure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The spec's codec with a cache, because most traces have the same frames."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple

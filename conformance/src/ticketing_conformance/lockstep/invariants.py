@@ -1,7 +1,5 @@
 """What must hold for each core by itself, so that a mistake of all cores is found too."""
 
-from __future__ import annotations
-
 from ticketing_conformance.lockstep.faults import Faults
 from ticketing_conformance.lockstep.ledger import Call, Ledger, Ticket
 from ticketing_conformance.lockstep.lines import NS_PER_MS, require

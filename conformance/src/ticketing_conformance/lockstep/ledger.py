@@ -1,7 +1,5 @@
 """What the program has seen of its calls and tickets."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

@@ -1,7 +1,5 @@
 """The lines that a replayer receives, and the effects with which it answers."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A small lock table. It only has to give one client every kind of legal reply."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

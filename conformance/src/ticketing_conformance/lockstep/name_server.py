@@ -1,7 +1,5 @@
 """A model of the name server, and of the addresses that the nodes have now."""
 
-from __future__ import annotations
-
 from ticketing_conformance.lockstep.connection import ADDRESSES
 from ticketing_conformance.lockstep.lines import NS_PER_MS, require
 

@@ -1,7 +1,5 @@
 """Puts lines and effects into words, for failures and for the expectations of fixed traces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ticketing_spec.codec import Malformed

@@ -1,7 +1,5 @@
 """The steps in which the program calls its client. `steps.KINDS` says what each does."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Builds and runs the replayers, the test programs that pass lines to the clients' cores."""
 
-from __future__ import annotations
-
 import runpy
 import socket
 import subprocess

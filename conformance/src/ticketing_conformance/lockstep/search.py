@@ -1,7 +1,5 @@
 """Runs the cores on the traces of many seeds, and reports each kind of fault once."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Reads the fixed traces in `cases/lockstep`, and checks their expectations."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Plays a trace on one core, with a program on one side and the model service on the other."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Creates the TLS test certificates in a temporary directory, once per process."""
 
-from __future__ import annotations
-
 import tempfile
 from datetime import timedelta
 from functools import cache

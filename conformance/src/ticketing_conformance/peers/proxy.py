@@ -5,8 +5,6 @@ between two frames. Otherwise it forwards bytes as they arrive, which is necessa
 proxy records everything that it reads, including bytes that it doesn't forward.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Runs the server under test, reads its metrics and detects crashes."""
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

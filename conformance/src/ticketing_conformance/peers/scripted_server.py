@@ -4,8 +4,6 @@ It automatically accepts connections and records all bytes, but sends data and c
 only when the script tells it to.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import queue

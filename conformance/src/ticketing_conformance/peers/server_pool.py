@@ -1,7 +1,5 @@
 """Reuses idle servers across test cases to save start-up time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ticketing_server.testing import ServerBroken

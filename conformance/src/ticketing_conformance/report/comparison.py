@@ -1,7 +1,5 @@
 """Compares the bytes that each client sent in the identity suite with the golden bytes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ticketing_conformance.report.summary import Report

@@ -1,7 +1,5 @@
 """Lays out the end of a run for a terminal of 80 columns."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes the test report as report.json, junit.xml, report.md and HTML pages."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Shows recorded bytes as HTML, split into their frames and fields."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from html import escape

@@ -1,7 +1,5 @@
 """Generates the HTML report: an index page, plus one page per failure."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterator, Sequence

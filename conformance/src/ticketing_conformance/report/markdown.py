@@ -1,7 +1,5 @@
 """Writes report.md, for a pull request or a CI summary."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

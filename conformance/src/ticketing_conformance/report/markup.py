@@ -1,7 +1,5 @@
 """The style and the building blocks of the HTML pages, which load no other file."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from html import escape
 

@@ -1,7 +1,5 @@
 """Describes what a run set out to test, so that the report can say what is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

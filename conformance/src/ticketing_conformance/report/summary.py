@@ -1,7 +1,5 @@
 """The results of a run, from which every form of the report is made."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

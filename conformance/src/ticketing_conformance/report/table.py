@@ -1,7 +1,5 @@
 """Counts a run's cases for the table of results, which has one row for each language."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

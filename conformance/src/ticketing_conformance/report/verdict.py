@@ -1,7 +1,5 @@
 """Says in words what a run has shown, and what it has not."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Parses the test case scripting language (see CASES.md)."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """State shared between a test case's steps, and helpers for reading step arguments."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Reduces a case to what the core rules demand (see "Core cases" in CASES.md)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ticketing_conformance.script.cases import Case, Expectation, Field, Step

@@ -1,7 +1,5 @@
 """Evaluates script expressions, and checks response fields against expected values."""
 
-from __future__ import annotations
-
 import ast
 import operator
 import re

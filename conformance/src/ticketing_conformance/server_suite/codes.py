@@ -3,8 +3,6 @@
 This module is handwritten so that the tests don't depend on generated code.
 """
 
-from __future__ import annotations
-
 from ticketing_conformance.time_scale import TIME_SCALE
 
 BAD_FRAME = 1

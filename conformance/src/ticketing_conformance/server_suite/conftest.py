@@ -1,7 +1,5 @@
 """Command-line options and pytest fixtures for the server suite."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shlex

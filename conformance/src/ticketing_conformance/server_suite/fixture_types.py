@@ -1,7 +1,5 @@
 """The types of the functions that the suite's fixtures return."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ticketing_conformance.server_suite.raw import RawClient

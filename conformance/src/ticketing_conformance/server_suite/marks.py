@@ -1,7 +1,5 @@
 """The marker that links tests to the requirements in the spec."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -4,8 +4,6 @@ The client uses a blocking socket and gives the test every frame that the server
 and decodes frames with `ticketing_spec.codec`, so it doesn't depend on the code under test.
 """
 
-from __future__ import annotations
-
 import secrets
 import socket
 import ssl
@@ -188,7 +186,7 @@ class RawConnection:
         """
         try:
             return self.drain_until_end(within_s=within_s)
-        except (ConnectionResetError, BrokenPipeError):
+        except ConnectionResetError, BrokenPipeError:
             self.ended = True
             return list(self._inbox)
 

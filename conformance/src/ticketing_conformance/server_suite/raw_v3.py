@@ -1,7 +1,5 @@
 """A raw client for version 3 of the protocol."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing_spec import load_spec

@@ -1,7 +1,5 @@
 """Ends a raw client's connection, and connects again as the same client."""
 
-from __future__ import annotations
-
 import socket
 import struct
 

@@ -1,7 +1,5 @@
 """The servers under test: processes that the suite starts, or a server that is already running."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Tests that a restricted secret reaches only the keys that begin with its prefix."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests acquire requests for free and held keys, including re-sent requests."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a client can't harm the server or other clients by never reading replies."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -4,8 +4,6 @@ If the request is still waiting, the server removes it from the queue. If it has
 server releases the ticket. The reply is the same in either case.
 """
 
-from __future__ import annotations
-
 from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement
 from ticketing_conformance.server_suite.raw import WAIT_FOREVER

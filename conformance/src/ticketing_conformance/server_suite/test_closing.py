@@ -4,8 +4,6 @@ The server's last frame says why it is closing the connection, and the client mu
 frame.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -4,8 +4,6 @@ The waiter keeps its place in the queue for a while, but waiters with connected 
 it.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

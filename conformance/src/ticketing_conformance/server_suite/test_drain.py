@@ -1,7 +1,5 @@
 """Tests graceful shutdown: the server disconnects its clients and exits with code 0."""
 
-from __future__ import annotations
-
 import signal
 import time
 

@@ -3,8 +3,6 @@
 Each notification is sent once, on the client's current connection.
 """
 
-from __future__ import annotations
-
 import time
 
 from ticketing_conformance.server_suite.codes import LEASE_OVER, RELEASED_BY_OTHER_CLIENT

@@ -1,7 +1,5 @@
 """Tests extend requests, which can lengthen a lease but never shorten it."""
 
-from __future__ import annotations
-
 import time
 
 from ticketing_conformance.server_suite.codes import LEASE_OVER, RELEASED_BY_OTHER_CLIENT

@@ -1,7 +1,5 @@
 """Tests how the server handles frames that are split, coalesced or malformed."""
 
-from __future__ import annotations
-
 import random
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Tests the handshake of versions 4 and 5, and all of its failure modes."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from typing import Any

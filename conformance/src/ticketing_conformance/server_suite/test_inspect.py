@@ -1,7 +1,5 @@
 """Tests what an inspect request reports about a key."""
 
-from __future__ import annotations
-
 from ticketing_spec.codec import decode_holders, encode
 
 from ticketing_conformance.server_suite.codes import SHARED

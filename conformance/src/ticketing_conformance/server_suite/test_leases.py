@@ -4,8 +4,6 @@ A lease starts when its ticket is granted and never expires early. When it does 
 keys are freed.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

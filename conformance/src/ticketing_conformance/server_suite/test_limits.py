@@ -1,7 +1,5 @@
 """Tests the server's configurable limits, and its replies when a limit is exceeded."""
 
-from __future__ import annotations
-
 import select
 
 import pytest

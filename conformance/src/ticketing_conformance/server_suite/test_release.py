@@ -3,8 +3,6 @@
 Any client that knows a ticket's token can release the ticket, but only the first release succeeds.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from ticketing_conformance.server_suite.codes import RELEASED_BY_OTHER_CLIENT

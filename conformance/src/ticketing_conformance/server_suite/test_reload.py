@@ -1,7 +1,5 @@
 """Tests that SIGHUP reloads the secret file without a restart."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from itertools import count

@@ -1,7 +1,5 @@
 """Tests that key sets are granted atomically and never deadlock."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading

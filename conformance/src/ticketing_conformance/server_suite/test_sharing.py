@@ -1,7 +1,5 @@
 """Tests semaphores, readers and writers: who is granted a key that several tickets may hold."""
 
-from __future__ import annotations
-
 import pytest
 
 from ticketing_conformance.server_suite.codes import (

@@ -1,7 +1,5 @@
 """Tests that the server closes a connection after three keep-alive intervals of silence."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

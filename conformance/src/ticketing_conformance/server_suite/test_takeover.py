@@ -3,8 +3,6 @@
 The connection with the higher connection number replaces the other.
 """
 
-from __future__ import annotations
-
 from ticketing_conformance.server_suite.codes import AUTH_FAILED, TAKEN_OVER
 from ticketing_conformance.server_suite.fixture_types import Connect
 from ticketing_conformance.server_suite.marks import requirement

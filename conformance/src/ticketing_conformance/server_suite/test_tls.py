@@ -1,7 +1,5 @@
 """Tests TLS and client certificates."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import signal

@@ -3,8 +3,6 @@
 Also tests that the server grants no keys until its restart grace period has ended.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 

@@ -1,7 +1,5 @@
 """Tests connections over a Unix socket."""
 
-from __future__ import annotations
-
 import pytest
 
 from ticketing_conformance.server_suite.codes import AUTH_FAILED

@@ -1,7 +1,5 @@
 """Tests every version 3 request and reply."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import struct

@@ -4,8 +4,6 @@ If the secret or the fingerprint is wrong, the server sends a rejection. After a
 server closes the connection without a reply.
 """
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests how version 3 clients meet shared keys and restricted secrets."""
 
-from __future__ import annotations
-
 from ticketing_conformance.server_suite.codes import SHARED
 from ticketing_conformance.server_suite.fixture_types import Connect, ConnectV3, StartServer
 from ticketing_conformance.server_suite.marks import requirement

@@ -1,7 +1,5 @@
 """Tests the server's replies to all version 3 test vectors, both valid and malformed."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 from typing import Any

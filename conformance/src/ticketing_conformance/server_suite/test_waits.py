@@ -1,7 +1,5 @@
 """Tests that waiting requests time out on schedule and get exactly one reply."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Divides the test vectors into groups, so that each test can cover one group."""
 
-from __future__ import annotations
-
 from ticketing_spec.vectors import Vector
 
 

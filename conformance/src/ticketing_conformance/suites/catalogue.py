@@ -1,7 +1,5 @@
 """Builds the full test list: one test for every combination of case, client and API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache, partial

@@ -4,8 +4,6 @@ A scenario is a test case in the identity suite. Its `peer` steps specify every 
 frame, so the harness can encode the frames without running a client.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from dataclasses import dataclass

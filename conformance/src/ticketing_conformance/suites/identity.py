@@ -5,8 +5,6 @@ golden transcript. If the case has the `real` flag, the script then runs again a
 server.
 """
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

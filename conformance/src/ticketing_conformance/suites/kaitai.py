@@ -4,8 +4,6 @@ This decoder shares no code with the spec's codec, but must find the same frames
 valid stream. The check needs Node.js and Kaitai's Python runtime.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import os

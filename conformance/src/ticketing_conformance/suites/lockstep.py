@@ -1,7 +1,5 @@
 """The `lockstep` suite, which compares the clients' cores without sockets (see LOCKSTEP.md)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The resources that a test needs in order to run."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ticketing_conformance.adapters.languages import AdapterPool

@@ -5,8 +5,6 @@ also do the reverse. A further test converts each frame from bytes to fields and
 client for one conversion and the spec's codec for the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path

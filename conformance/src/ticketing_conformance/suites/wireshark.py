@@ -5,8 +5,6 @@ tshark must find the same frames and request ids as the spec's codec, and must n
 malformed.
 """
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Sequence

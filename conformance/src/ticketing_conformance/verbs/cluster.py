@@ -1,7 +1,5 @@
 """The `cluster …` script commands for starting, disrupting and checking clusters."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The `file …` script commands, which create and check a case's files."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import textwrap

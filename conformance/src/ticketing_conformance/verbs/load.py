@@ -1,7 +1,5 @@
 """The `load …` script commands, which run background clients to generate load."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

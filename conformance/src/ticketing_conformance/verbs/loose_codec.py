@@ -1,7 +1,5 @@
 """Encodes frames with illegal values or lengths, which the spec's codec would reject."""
 
-from __future__ import annotations
-
 from ticketing_spec.codec import digest
 
 from ticketing_conformance.script.context import StepFailed

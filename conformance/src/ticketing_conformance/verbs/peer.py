@@ -1,7 +1,5 @@
 """The `peer …` script commands, which control a scripted server."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import time

@@ -1,7 +1,5 @@
 """The `proxy …` script commands, which record, pause, delay and drop connections."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 from typing import Any

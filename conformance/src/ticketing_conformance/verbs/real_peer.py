@@ -5,8 +5,6 @@ send the same frames as the script, but tokens, times, nonces and proofs may dif
 send the same frames as in the first pass, except that they contain the real server's tokens.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing_spec.codec import Malformed, mac

@@ -1,7 +1,5 @@
 """The `server …` script commands, which control real servers and read their metrics."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Mapping

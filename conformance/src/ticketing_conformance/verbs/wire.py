@@ -3,8 +3,6 @@
 Test cases use these commands to send unusual requests and to speak version 3 of the protocol.
 """
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from typing import Any

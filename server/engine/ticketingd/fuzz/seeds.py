@@ -1,7 +1,5 @@
 """Writes the cases in `spec/certificates.toml` to a folder, as seeds for `certificates`."""
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Searches every order of events in small clusters of the Python Raft core."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from concurrent.futures import ProcessPoolExecutor

@@ -1,7 +1,5 @@
 """The guarantees that must hold in every state of the search."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import NamedTuple

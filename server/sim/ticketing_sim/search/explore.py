@@ -1,7 +1,5 @@
 """Searches a model breadth-first, so that the first violation found has a shortest trace."""
 
-from __future__ import annotations
-
 import gc
 import time
 from collections import deque

@@ -5,8 +5,6 @@ back instead. `FIELDS` names every field, and the search refuses a core that has
 deadline that was merely kept would never expire.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Hashable
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """One real Raft core, with a disk and the least that a driver must do."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The clusters that are searched. Each model gives one part of Raft room, and bounds the rest."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import NamedTuple

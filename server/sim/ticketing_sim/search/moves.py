@@ -3,8 +3,6 @@
 Equal objects of this module are the same object, so the search compares them by identity.
 """
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Hashable
 from dataclasses import dataclass

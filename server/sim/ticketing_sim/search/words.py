@@ -1,7 +1,5 @@
 """Describes the steps of a trace."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ticketing_server.raft import messages

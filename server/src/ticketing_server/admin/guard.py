@@ -1,7 +1,5 @@
 """Authenticates callers and identifies them for logging."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import sha256
 from hmac import compare_digest

@@ -1,7 +1,5 @@
 """The committed entries that a node has yet to apply."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 

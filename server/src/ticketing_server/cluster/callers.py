@@ -6,8 +6,6 @@ moment for the callers that it has just answered. That would only delay requests
 random, so it does so only while the callers do come back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ticketing_server.dispatcher.connections import Connection

@@ -1,7 +1,5 @@
 """Compares this node's replica with those of its peers, by their checksums at the same entry."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from ticketing_server.cluster.replica import Replica

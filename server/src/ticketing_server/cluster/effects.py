@@ -11,8 +11,6 @@ The server, the simulator and the tests all use this module. The simulator can t
 wrong order of effects, which could make the server lose locks.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple, Protocol
 

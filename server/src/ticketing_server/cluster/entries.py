@@ -3,8 +3,6 @@
 `table.batches` encodes the other BATCH entries.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_server.protocol import formats_gen as formats

@@ -1,7 +1,5 @@
 """Builds the first snapshot of a cluster that begins with a pause or with an older one's state."""
 
-from __future__ import annotations
-
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.successor import stored_succession

@@ -1,7 +1,5 @@
 """Answers the questions that `serving` has about Raft and the cluster. It changes neither."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_server.cluster.membership import Membership

@@ -5,8 +5,6 @@ bounded by Raft's windows and the backlog, and no snapshot could free them. See 
 limit" in docs/internals/reasons.md.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Explains to operators why a node has no known leader."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ticketing_server.peers.handshake import SECRETS_DIFFER

@@ -1,7 +1,5 @@
 """Decides when a leader adds an entry to the log, and tracks the entries in flight."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_server.cluster import entries

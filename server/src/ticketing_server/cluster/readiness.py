@@ -1,7 +1,5 @@
 """Decides whether the cluster can rely on a node, so that another one may be stopped."""
 
-from __future__ import annotations
-
 from ticketing_server.raft.core import Raft
 from ticketing_server.raft.state import LEADER
 

@@ -4,8 +4,6 @@ The nodes can't see a firewall in front of the leader's client port. They see on
 client that retries comes back to the followers, and the leader welcomes no new clients.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ whole hosts. A mark may be a mistake, and a fault may be repaired. Every mark an
 therefore ends, which makes the clients try the leader again.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ticketing_server.dispatcher.base import SECOND

@@ -4,8 +4,6 @@ A replica's state depends only on the entries it has applied, so two replicas th
 same entries serialise to the same bytes and have the same checksum.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 

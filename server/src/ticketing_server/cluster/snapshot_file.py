@@ -3,8 +3,6 @@
 `make` creates a new snapshot file from the previous one and the log. It runs in a separate process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import error
 from zlib import crc32

@@ -6,8 +6,6 @@ snapshot. If that process fails, lacks the memory for a second table, or is late
 quick, the node copies the table after all.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_server.cluster import snapshot_file

@@ -1,7 +1,5 @@
 """Collects node and cluster status for the administration service and metrics."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from ticketing_server.cluster.membership import Membership

@@ -1,7 +1,5 @@
 """The queue of requests that have not been added to the log yet."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 

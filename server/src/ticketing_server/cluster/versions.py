@@ -4,8 +4,6 @@ The version rises when a term begins whose leader sees that every member support
 It never falls, because every later leader has that term's NOOP in its log or in its snapshot.
 """
 
-from __future__ import annotations
-
 from ticketing_server.cluster.entries import decode_noop
 from ticketing_server.cluster.membership import Membership
 from ticketing_server.cluster.replica import Replica

@@ -1,7 +1,5 @@
 """Decides whether the access rules admit a client that has proved its secret."""
 
-from __future__ import annotations
-
 from ticketing_server.dispatcher.connections import Connection
 from ticketing_server.protocol.constants_gen import PROTOCOL_VERSION_MIN
 

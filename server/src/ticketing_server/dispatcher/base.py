@@ -5,8 +5,6 @@ to handle requests and when to answer them: `memory` answers immediately, wherea
 writes them to its log first.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence

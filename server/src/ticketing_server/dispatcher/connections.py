@@ -1,7 +1,5 @@
 """The dispatcher's per-connection state."""
 
-from __future__ import annotations
-
 import enum
 
 from ticketing_server.dispatcher.interface import Peer

@@ -1,7 +1,5 @@
 """Tracks pending handshakes, so that a random one can be evicted if there are too many."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from typing import Generic, TypeVar
 

@@ -3,8 +3,6 @@
 A client's last requests may still get it a ticket, so every client is remembered.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from ticketing_server.dispatcher.connections import Connection

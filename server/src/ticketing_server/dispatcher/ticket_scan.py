@@ -1,7 +1,5 @@
 """Finds a table's tickets in the order of their tokens, which the table doesn't keep."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from heapq import heapify, heappop, heappush, heappushpop
 

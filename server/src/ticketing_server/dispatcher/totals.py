@@ -1,7 +1,5 @@
 """A node's lock table counters, as they are reported to operators."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 from ticketing_server.table.interface import Table

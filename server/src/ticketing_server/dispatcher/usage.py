@@ -4,8 +4,6 @@ The table doesn't know secrets, and requests must not pay for this. The tickets 
 therefore counted only after a limit has been reached, and in steps.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 

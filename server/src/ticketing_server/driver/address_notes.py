@@ -7,8 +7,6 @@ long. A note's name and times say everything, so no server opens another's note.
 Only the notes' own thread touches /tmp, which may hang.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -6,8 +6,6 @@ another port gets such a descriptor, that port closes its idle connections until
 left.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

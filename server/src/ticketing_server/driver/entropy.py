@@ -1,7 +1,5 @@
 """Random number generators for the server's components."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Iterator

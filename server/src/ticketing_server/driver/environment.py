@@ -1,7 +1,5 @@
 """Builds the environment for the server's child processes."""
 
-from __future__ import annotations
-
 import os
 
 PREFIX = "TICKETING_"

@@ -1,7 +1,5 @@
 """Writes events from the dispatcher to the log."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from typing import NamedTuple

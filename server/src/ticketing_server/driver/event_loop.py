@@ -1,7 +1,5 @@
 """Chooses the event loop: uvloop if it is installed, otherwise asyncio's default."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

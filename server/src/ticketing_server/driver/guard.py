@@ -1,7 +1,5 @@
 """Detects exceptions in the dispatcher, after which its state can't be trusted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import wraps
 from typing import Any

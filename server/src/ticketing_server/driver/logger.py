@@ -4,8 +4,6 @@ A separate thread writes the lines, so a slow terminal or log collector never de
 If the thread's queue is full, new lines are dropped and counted.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import queue
@@ -249,5 +247,5 @@ class LineWriter:
             try:
                 self._stream.write(line)
                 self._stream.flush()
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self.dropped += 1

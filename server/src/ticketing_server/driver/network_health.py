@@ -1,7 +1,5 @@
 """Logs trouble with connected peers: delay, loss, clocks and replicas that differ."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Process utilities: exit codes, file limits, GC tuning and systemd notifications."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import gc
@@ -65,7 +63,7 @@ def raise_file_limit(limits: Limits) -> str:
         new_soft = needed if new_hard == resource.RLIM_INFINITY else min(needed, new_hard)
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (new_soft, new_hard))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         soft = new_soft
         break

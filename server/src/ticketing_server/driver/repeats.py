@@ -1,7 +1,5 @@
 """Drops repeated lines about contended keys, so that one busy key can't use up the rate limit."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import cast
 

@@ -1,7 +1,5 @@
 """Tracks the callers that wait for a snapshot, such as a backup."""
 
-from __future__ import annotations
-
 import asyncio
 
 

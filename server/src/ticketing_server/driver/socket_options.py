@@ -1,7 +1,5 @@
 """Sets the socket options that a connection can do without."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Chooses the compiled lock table if it is installed, otherwise the pure Python one."""
 
-from __future__ import annotations
-
 from ticketing_server.settings import hints
 from ticketing_server.settings.load import SettingsError
 from ticketing_server.settings.table import Settings

@@ -1,7 +1,5 @@
 """Starts threads for what may block, and does without them at a limit on processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

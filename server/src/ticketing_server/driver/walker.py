@@ -1,7 +1,5 @@
 """Runs long queries incrementally, so that they don't block the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from typing import TypeVar

@@ -5,8 +5,6 @@ node does, the two have run at once. Each answer must be to a question that was 
 previous answer had arrived, because a dead process's last frames can arrive late.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ticketing_server.peers.handshake import Hello

@@ -1,7 +1,5 @@
 """Encodes and decodes the frames that nodes send each other. See spec/FORMATS.md."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

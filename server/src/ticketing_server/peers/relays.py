@@ -1,7 +1,5 @@
 """The beginning of a relay on the peer port, without I/O. See spec/FORMATS.md."""
 
-from __future__ import annotations
-
 import re
 
 from ticketing_server.peers.frames import BadFrame, FrameReader, frame

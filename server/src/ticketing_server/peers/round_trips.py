@@ -1,7 +1,5 @@
 """Measures the round trip to a peer, without I/O."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 Computes and verifies the MACs that prove knowledge of a secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from hmac import compare_digest, digest
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Lock table commands that have no corresponding frame in protocol versions 4 and 5."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from struct import Struct

@@ -4,8 +4,6 @@ They live here rather than in `settings` so that I/O-free modules can import the
 ranges are defined in `settings`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ticketing_server.protocol import constants_gen as constants

@@ -6,8 +6,6 @@ that involves time or other connections, such as connection takeover, access and
 Ordinary requests of versions 4 and 5 bypass the session, and are read in batches with `wire`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from typing import NamedTuple, Protocol
 

@@ -5,8 +5,6 @@ version 3. Every request gets a new internal id, because a version 3 client may 
 carry the original request id.
 """
 
-from __future__ import annotations
-
 import hashlib
 from hmac import digest
 from itertools import pairwise

@@ -12,8 +12,6 @@ byte is 0. Opcodes are kept to one byte because Python caches small integers; la
 require an allocation for each command.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable, Iterator
@@ -218,7 +216,7 @@ def split(data: bytes, pongs: list[bytes], protocol: int = c.PROTOCOL_VERSION_MI
                         break
                     append(command)
                     at += low + 3
-            except (IndexError, struct.error):
+            except IndexError, struct.error:
                 # The buffer ends in the middle of a frame or its header.
                 pass
             if at + HEADER_BYTES > size:

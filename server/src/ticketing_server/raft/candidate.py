@@ -11,8 +11,6 @@ pre-candidate for the next one. Voters refuse pre-votes until their votes are on
 term can't begin before those votes are on their way.
 """
 
-from __future__ import annotations
-
 from ticketing_server.raft.messages import FROM_LEADER, Message, VoteReply, VoteRequest
 from ticketing_server.raft.state import CANDIDATE, FOLLOWER, LEADER, PRE_CANDIDATE, NodeState
 

@@ -5,8 +5,6 @@ appended to the log, and is rolled back if that entry is later removed. `History
 changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Decides when a follower or candidate starts an election."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ticketing_server.raft.timing import Timing

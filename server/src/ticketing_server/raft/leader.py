@@ -1,7 +1,5 @@
 """The leader role: log replication, heartbeats and leadership transfer."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

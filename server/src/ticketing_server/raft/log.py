@@ -4,8 +4,6 @@ The log begins after the *base* index. Earlier entries have been dropped, becaus
 them. `saves` tracks which entries are on disk.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Lets the leader replace an unresponsive member with a learner (a non-voting node)."""
 
-from __future__ import annotations
-
 from ticketing_server.raft.configuration import encode_member
 from ticketing_server.raft.messages import ADD, REMOVE
 from ticketing_server.raft.progress import REPLICATE, Progress

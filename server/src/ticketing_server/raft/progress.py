@@ -8,8 +8,6 @@
   the peer has confirmed the snapshot, or has all entries that are missing from the leader's log.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from ticketing_server.raft.messages import Entry, Snapshot

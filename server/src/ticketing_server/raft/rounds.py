@@ -5,8 +5,6 @@ acknowledgements may be out of date by the time they are read, for example if th
 suspended while they sat in a socket buffer.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 _KEPT = 32

@@ -5,8 +5,6 @@ that it synced. While a save is overwriting an entry, that entry isn't considere
 contents are unchanged.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import NamedTuple
 

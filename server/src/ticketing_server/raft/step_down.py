@@ -5,8 +5,6 @@ in its heartbeat replies which entries it has received, whether or not they are 
 replies may come too late to renew the leader lease, because the leader is far from the others.
 """
 
-from __future__ import annotations
-
 from ticketing_server.raft.timing import Timing
 
 UNDELIVERED = "undelivered"

@@ -1,7 +1,5 @@
 """The clusters that a recovered cluster has replaced."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from ticketing_server.protocol import formats_gen as formats

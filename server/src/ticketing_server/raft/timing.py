@@ -1,7 +1,5 @@
 """Raft timing parameters and flow control limits."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 MS = 1_000_000

@@ -3,8 +3,6 @@
 `spec/access-files.txt` defines the format.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Addresses to listen on: `host:port`, `[v6]:port` or `unix:/path`."""
 
-from __future__ import annotations
-
 import errno
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Deals with what env files add to settings, and guesses what an invalid value was meant to be."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Finds the mistakes in a chain that TLS libraries report late, or as something else."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """Compares the data directory's disk with the largest lock table that the limits allow."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

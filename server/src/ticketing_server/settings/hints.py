@@ -4,8 +4,6 @@ The environment's scripts may not be on the PATH, and the project's own packages
 registry. A hint therefore uses full paths if necessary, and installs those packages from source.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

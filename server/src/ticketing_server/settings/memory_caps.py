@@ -1,7 +1,5 @@
 """Finds out how much memory the operating system allows this process."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 No message shows the value, because it may be a secret.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -1,7 +1,5 @@
 """Refuses ports that would admit strangers, or send keys to other machines in plain text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

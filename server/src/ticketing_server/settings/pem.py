@@ -4,8 +4,6 @@ OpenSSL silently skips a block that is indented, isn't UTF-8, follows a byte ord
 damaged first line. Such a file is therefore tidied before OpenSSL reads it, or refused.
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 import errno
@@ -217,7 +215,7 @@ def _certificate(number: int, label: bytes, words: list[bytes]) -> bytes:
         _check(der[:end])
         if end == len(der) or label == _TRUSTED:
             return der[:end]
-    except (ValueError, IndexError, ssl.SSLError):
+    except ValueError, IndexError, ssl.SSLError:
         pass
     raise PemError(f"line {number}: the certificate is damaged")
 

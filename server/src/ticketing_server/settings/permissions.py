@@ -1,7 +1,5 @@
 """Explains which file, directory or mount is in the way if the system refuses access."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shlex
@@ -87,7 +85,7 @@ def is_present(path: Path) -> bool:
     """Return whether the path exists. Unlike `Path.exists`, raise OSError if that is unknown."""
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return True
 

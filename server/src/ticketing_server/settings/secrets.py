@@ -1,8 +1,6 @@
 """Reads and creates secrets. `spec/secret-files.txt` defines the format of a secret file, which
 the clients read too."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Reads settings from flags and environment variables, and reports invalid ones."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,8 +4,6 @@ Each reload creates a new context. Existing connections keep the old one, so the
 a reload fails, the old context stays in use.
 """
 
-from __future__ import annotations
-
 import ssl
 import warnings
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Finds the environment variables that look like settings, but aren't."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from difflib import get_close_matches

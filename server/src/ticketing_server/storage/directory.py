@@ -3,8 +3,6 @@
 The simulator has its own implementation, so it can simulate a power failure between any two calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """A data directory's identity file, which is written before any other file."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from zlib import crc32
 

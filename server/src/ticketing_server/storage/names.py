@@ -1,7 +1,5 @@
 """Tells the files that a store has made from others, such as backups, which it must not delete."""
 
-from __future__ import annotations
-
 import re
 
 from ticketing_server.protocol import formats_gen as formats

@@ -1,7 +1,5 @@
 """Encodes and decodes the groups and records of the write-ahead log. See spec/FORMATS.md."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Each function raises `UnusableDirectory` if something is missing or damaged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ticketing_server.raft.state import Restored

@@ -1,7 +1,5 @@
 """The file that lists the clusters which this node's cluster has replaced."""
 
-from __future__ import annotations
-
 from zlib import crc32
 
 from ticketing_server.protocol import formats_gen as formats

@@ -6,8 +6,6 @@ error, the store accepts no further writes, and the state on disk is unknown unt
 restarts.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

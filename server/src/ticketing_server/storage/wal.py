@@ -1,7 +1,5 @@
 """Reads a write-ahead log, finds its end, and checks that it is complete."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

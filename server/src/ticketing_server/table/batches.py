@@ -4,8 +4,6 @@ Requests are grouped into **runs** of consecutive commands from one connection. 
 connection number, a kind and a body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from struct import Struct, error

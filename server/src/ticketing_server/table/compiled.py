@@ -1,7 +1,5 @@
 """The compiled lock table. This is the only module that uses the `ticketing-engine` package."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from functools import partial
 from importlib import import_module

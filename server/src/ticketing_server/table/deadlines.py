@@ -13,8 +13,6 @@ each of its buckets is added to a heap. The heap merges the buckets, so that ite
 deadline order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush, heapreplace
 from itertools import count

@@ -7,8 +7,6 @@ of the two classes, and never asks which.
 Times are in nanoseconds on the table's clock, which advances only with the table's input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from typing import ClassVar, Literal, NamedTuple, Protocol, Self
 

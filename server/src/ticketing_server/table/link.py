@@ -1,7 +1,5 @@
 """A connection, as the lock table sees it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing_server.protocol.constants_gen import PROTOCOL_VERSION_MIN

@@ -1,7 +1,5 @@
 """Matches keys against the patterns of `--long-held-keys`."""
 
-from __future__ import annotations
-
 
 class KeyPatterns:
     """The keys that match one of several patterns, in which `*` stands for any bytes."""

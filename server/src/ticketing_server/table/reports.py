@@ -1,7 +1,5 @@
 """Events and histograms that show operators what the server is doing."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Loads the web console's static files from the package."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple

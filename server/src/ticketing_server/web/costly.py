@@ -1,7 +1,5 @@
 """Caches expensive results, so that frequent requests don't slow down the server."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Generic, TypeVar

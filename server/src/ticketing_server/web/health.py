@@ -1,7 +1,5 @@
 """Summarises the health of the server or its cluster in one sentence."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from ticketing_server.cluster.values import ClusterStatus

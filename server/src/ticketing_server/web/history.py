@@ -1,7 +1,5 @@
 """Records recent server activity for the console's charts."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass

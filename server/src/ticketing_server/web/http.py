@@ -5,8 +5,6 @@ I/O, and `HttpConnection` sends them with h11. The connection count, header size
 and amount of unsent data are all limited, so that browsers and scrapers can't slow down clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import time

@@ -3,8 +3,6 @@
 Their names, types, labels and descriptions are generated from spec/ticketing.toml.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING

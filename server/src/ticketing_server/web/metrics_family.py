@@ -1,7 +1,5 @@
 """Combines a metric's definition from the spec with its current values."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import accumulate
 from typing import Any, cast

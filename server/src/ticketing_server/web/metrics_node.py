@@ -1,7 +1,5 @@
 """Metrics for durable mode and clusters: the log, leadership, the disk and peers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Describes a pause of grants, during which a server queues requests but grants nothing."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

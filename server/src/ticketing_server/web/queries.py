@@ -3,8 +3,6 @@
 Queries run incrementally, so that they don't block clients.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

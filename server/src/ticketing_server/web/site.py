@@ -1,7 +1,5 @@
 """Routes and authorises HTTP requests. Does no I/O."""
 
-from __future__ import annotations
-
 import hmac
 import ipaddress
 import re

@@ -1,7 +1,5 @@
 """Builds the /status page, which lists counters, tickets and waiters."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import time

@@ -1,7 +1,5 @@
 """Checks how an admin tool explains failed connections, for any pair of tool and server."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ticketing_server.admin.cli.errors import NO_ANSWER, USAGE

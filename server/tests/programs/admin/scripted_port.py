@@ -1,7 +1,5 @@
 """An admin port that gives prepared HTTP responses."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Unpacks what the releases have stored, and looks at a stopped node's directory."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests who gets through ticketingd's admin port, and the port's settings."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

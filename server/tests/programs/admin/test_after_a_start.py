@@ -1,7 +1,5 @@
 """Tests admin calls to a server that is ready, but hasn't applied its log yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests `snapshot`, `restore` and `recover` with a single server."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

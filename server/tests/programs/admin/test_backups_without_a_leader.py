@@ -1,7 +1,5 @@
 """Tests backups and lists on a node that has no leader, can't follow it, or has just started."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Compares ticketingd's answers to the admin command with the reference's, and tests large ones."""
 
-from __future__ import annotations
-
 import json
 import re
 from concurrent.futures import ThreadPoolExecutor

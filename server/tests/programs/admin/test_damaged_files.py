@@ -3,8 +3,6 @@
 Both commands must print a one-line error and exit with code 4.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import Counter

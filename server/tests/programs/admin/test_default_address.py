@@ -1,7 +1,5 @@
 """Tests the admin commands' default socket, in namespaces that have their own /run and ports."""
 
-from __future__ import annotations
-
 import os
 import select
 import shutil

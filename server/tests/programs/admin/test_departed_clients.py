@@ -1,7 +1,5 @@
 """Tests that holders and waiters keep their names after their connections have ended."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_conformance.polling import eventually
 

@@ -1,7 +1,5 @@
 """Tests the admin command on clusters of one program, and of both."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests lists that take several pages, and the server's search for a prefix."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """Tests the offline commands with dry runs, other people's files, and interruptions."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import lzma

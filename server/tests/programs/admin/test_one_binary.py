@@ -1,7 +1,5 @@
 """Tests what only `ticketingd admin` has to say or do."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from pathlib import Path

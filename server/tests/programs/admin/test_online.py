@@ -1,7 +1,5 @@
 """Tests the output and errors of the admin command's online commands."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

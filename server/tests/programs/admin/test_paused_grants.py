@@ -1,7 +1,5 @@
 """Tests that a server which grants nothing says so wherever an operator looks."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

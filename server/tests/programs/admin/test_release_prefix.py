@@ -1,7 +1,5 @@
 """Tests `ticketing-admin release-prefix` against real servers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

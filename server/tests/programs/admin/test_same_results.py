@@ -5,8 +5,6 @@ No offline command reads the clock. `ticketingd admin` goes first, and the refer
 random numbers that it has drawn.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

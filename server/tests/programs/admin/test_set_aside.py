@@ -1,7 +1,5 @@
 """Tests `set-aside`. test_killed.py interrupts it, and the runbooks use it on a mount point."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests what the console's data and `ticketing-admin` say about shared keys and clients' names."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

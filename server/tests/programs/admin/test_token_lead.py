@@ -1,7 +1,5 @@
 """Tests `restore` and `recover` with tokens that are ahead of the clock."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from pathlib import Path

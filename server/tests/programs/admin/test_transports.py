@@ -1,7 +1,5 @@
 """Tests the calls of the admin command, against a scripted Connect server."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests that a list is whole or fails, and that it ends although the server is busy."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

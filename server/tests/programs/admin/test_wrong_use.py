@@ -1,7 +1,5 @@
 """Tests the admin command with wrong words, and with servers that are silent or die."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Sets up two teams with their own secrets and prefixes, and queues their waiters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ticketing_server.protocol import constants_gen as c

@@ -1,7 +1,5 @@
 """Tests that neither server blames its clients for a time in which it was stopped."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

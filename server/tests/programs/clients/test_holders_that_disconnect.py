@@ -1,7 +1,5 @@
 """Tests that the default log names a client that disconnects while it holds tickets."""
 
-from __future__ import annotations
-
 import re
 import socket
 import struct

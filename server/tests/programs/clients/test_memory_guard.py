@@ -1,7 +1,5 @@
 """Tests that a server with `--max-memory` bounds its buffers."""
 
-from __future__ import annotations
-
 import ssl
 import struct
 from contextlib import ExitStack, suppress

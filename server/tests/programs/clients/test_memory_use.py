@@ -1,7 +1,5 @@
 """Tests that `--max-memory` bounds ticketingd's memory, and that freed memory is returned."""
 
-from __future__ import annotations
-
 import platform
 import random
 import re

@@ -3,8 +3,6 @@
 Each age is compared with the test's own clock readings around the grant and around the scrape.
 """
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

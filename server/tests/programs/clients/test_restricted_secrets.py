@@ -1,7 +1,5 @@
 """Tests `--access-file` on running servers: what a restricted secret opens, and reloading."""
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests where a stuck ticket shows. `tests/table/test_stuck.py` has the rule."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

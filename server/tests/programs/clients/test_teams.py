@@ -1,7 +1,5 @@
 """Tests how teams share a server: revocation, and who uses which limit, key or client id."""
 
-from __future__ import annotations
-
 import re
 import signal
 import struct

@@ -3,8 +3,6 @@
 The time passes in the waiters' timeouts. `tests/dispatcher` has the details of the rules.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

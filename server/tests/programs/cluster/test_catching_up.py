@@ -1,7 +1,5 @@
 """Tests that a follower of either program catches up with a leader of either program."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

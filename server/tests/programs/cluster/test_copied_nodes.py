@@ -1,7 +1,5 @@
 """Tests what happens when a node's directory is copied, and both processes run."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Tests that the counters behind the alerts count only what they should, and only once."""
 
-from __future__ import annotations
-
 import re
 import signal
 from contextlib import ExitStack

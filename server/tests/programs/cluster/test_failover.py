@@ -1,7 +1,5 @@
 """Tests leadership and shutdown in a cluster of real processes."""
 
-from __future__ import annotations
-
 import resource
 import signal
 import time

@@ -1,7 +1,5 @@
 """Tests the ways to a larger cluster, and a change of a node's address."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

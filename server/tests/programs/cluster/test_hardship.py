@@ -1,7 +1,5 @@
 """Tests real processes with slow disks, few file descriptors and reverted directories."""
 
-from __future__ import annotations
-
 import resource
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Floods a native leader whose Python followers apply entries more slowly than it does."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import sys

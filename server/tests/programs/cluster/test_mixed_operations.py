@@ -1,7 +1,5 @@
 """Tests that operators see and do the same on both kinds of node in a mixed cluster."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests a real cluster in which only some of the nodes use the compiled lock table."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory

@@ -1,7 +1,5 @@
 """Tests what `restore` and `recover` promise about pauses, tokens and the cluster they replace."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

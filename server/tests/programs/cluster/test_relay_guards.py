@@ -1,7 +1,5 @@
 """Tests that relays admit nobody whom a node would refuse, and stay within a node's limits."""
 
-from __future__ import annotations
-
 import os
 import resource
 import socket

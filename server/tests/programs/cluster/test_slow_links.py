@@ -1,7 +1,5 @@
 """Tests what nodes say about a long round trip, and about entries that don't arrive."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a follower gets its snapshot over a slow link, or if the leader's file is bad."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

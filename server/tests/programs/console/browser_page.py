@@ -1,7 +1,5 @@
 """Opens the console in a real browser. A module that imports this is skipped without one."""
 
-from __future__ import annotations
-
 import shutil
 from typing import Any
 

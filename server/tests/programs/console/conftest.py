@@ -1,7 +1,5 @@
 """The fixtures that the tests of the console share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

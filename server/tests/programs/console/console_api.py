@@ -1,7 +1,5 @@
 """Calls the console's HTTP API without a browser."""
 
-from __future__ import annotations
-
 import json
 from http.client import HTTPConnection
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests who may see /status and the console."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

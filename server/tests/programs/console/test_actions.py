@@ -1,7 +1,5 @@
 """Tests the console's actions and who is authorised to perform them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

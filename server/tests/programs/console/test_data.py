@@ -1,7 +1,5 @@
 """Tests the keys and queues behind the console, and when a server has one."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from urllib.error import HTTPError

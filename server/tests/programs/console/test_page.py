@@ -1,7 +1,5 @@
 """Tests the console in a real browser, against servers with active clients."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from struct import pack

@@ -1,7 +1,5 @@
 """Tests in a real browser that the console claims only what the server knows."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

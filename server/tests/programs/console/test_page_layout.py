@@ -1,7 +1,5 @@
 """Tests in a real browser that the console's long values stay in their places."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

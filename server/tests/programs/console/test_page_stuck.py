@@ -1,7 +1,5 @@
 """Tests that the console leads from its headline to a stuck ticket, and to ending it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

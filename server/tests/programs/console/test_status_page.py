@@ -1,7 +1,5 @@
 """Compares /status and the console's data with the reference's, and tests a large table."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes data directories that seem to come from a later release."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that a clean stop keeps the waiters' places, as a crash does."""
 
-from __future__ import annotations
-
 import signal
 import struct
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Gives both servers the same data directory, and compares what they do and say."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Tests that no advice about an unusable data directory makes a cluster forget its tickets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

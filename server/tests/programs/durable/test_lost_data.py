@@ -1,7 +1,5 @@
 """Tests that a server whose data is new or gone says so, and can wait for the old leases."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Tests that a single durable server keeps its tickets, and which directories it refuses."""
 
-from __future__ import annotations
-
 import resource
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Both servers take turns on one directory, and are killed under load. `--turns` says how often."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

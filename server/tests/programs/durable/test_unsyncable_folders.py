@@ -1,7 +1,5 @@
 """Tests the servers and the offline commands on a share that can sync files, but no folder."""
 
-from __future__ import annotations
-
 import errno
 import os
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Tests the Python server and its offline commands on a Python that restricts or lacks BLAKE2."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

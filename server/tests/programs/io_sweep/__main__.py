@@ -1,7 +1,5 @@
 """Fails the system calls of real nodes, and checks that they lose nothing and name the cause."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

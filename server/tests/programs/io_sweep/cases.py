@@ -1,7 +1,5 @@
 """Records a life without faults, and picks the calls of each step that are to fail."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections import Counter

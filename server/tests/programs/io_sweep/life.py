@@ -4,8 +4,6 @@ All servers are killed between two steps. The directories and the confirmed gran
 whole state, so a case can begin with a copy of them instead of living through the earlier steps.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import shutil
@@ -108,7 +106,7 @@ class Life:
             try:
                 if holds():
                     return
-            except (ConnectionError, URLError, HTTPException):
+            except ConnectionError, URLError, HTTPException:
                 pass  # The node may be about to end.
             if time.monotonic() > give_up_s:
                 raise TimeoutError(f"still waiting until {what}")
@@ -240,7 +238,7 @@ def passes(work: Callable[[], None]) -> bool:
     """Return whether the servers have done what was asked of them."""
     try:
         work()
-    except (Refused, ConnectionError):
+    except Refused, ConnectionError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """What a node may do about a fault, and what it must say."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

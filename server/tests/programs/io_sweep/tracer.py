@@ -1,7 +1,5 @@
 """Records a server's system calls with strace, and makes some of them fail."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Runs one case: the fault, the recovery after it, and a restart."""
 
-from __future__ import annotations
-
 import shutil
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The host name and the TLS flags with which a node dials its peer."""
 
-from __future__ import annotations
-
 from ticketing_server.testing import Certificates
 
 NAME = "b.example"

@@ -1,7 +1,5 @@
 """Tests the readiness of a node that returns at a new address, as a pod does after a drain."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path

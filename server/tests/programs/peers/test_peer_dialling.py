@@ -1,7 +1,5 @@
 """Tests how a node of either program reaches its peers through DNS and TLS."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests server processes and `ticketing-admin` while a name server is silent."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Tests that a node has enough time to dial a distant peer with TLS."""
 
-from __future__ import annotations
-
 import socket
 import time
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Tests that a slow TLS handshake between nodes isn't blamed on their certificates."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import ExitStack

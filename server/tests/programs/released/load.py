@@ -1,7 +1,5 @@
 """Keeps a cluster busy while its nodes are replaced."""
 
-from __future__ import annotations
-
 import asyncio
 
 import ticketing

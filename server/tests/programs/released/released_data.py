@@ -1,7 +1,5 @@
 """Unpacks the directories that the releases wrote, and checks that a server has their contents."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tarfile

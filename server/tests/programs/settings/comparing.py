@@ -1,7 +1,5 @@
 """Loads settings with the reference, and checks that ticketingd gets the same values or error."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Tests that the time for reading settings grows in line with their size."""
 
-from __future__ import annotations
-
 import resource
 from collections.abc import Callable
 from pathlib import Path

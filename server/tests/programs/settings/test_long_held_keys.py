@@ -1,7 +1,5 @@
 """Tests that both servers accept and refuse the same values of --long-held-keys."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.programs.settings.comparing import compares_settings, refusal_of, settings_of

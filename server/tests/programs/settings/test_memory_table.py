@@ -1,7 +1,5 @@
 """Checks that the manual's table of limits is up to date."""
 
-from __future__ import annotations
-
 from tests.programs.marks import only_ticketingd
 from tools.generate.memory_table import ADVICE, PAGE, page
 

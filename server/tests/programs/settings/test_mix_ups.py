@@ -1,7 +1,5 @@
 """Tests a path or a placeholder in a variable for a secret, and a secret in one for a path."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests how the settings for durable mode, clusters and /status are validated."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests what a node says when it starts, and how it reloads its token, secret and TLS files."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -3,8 +3,6 @@
 The servers run as the user nobody, so these tests need root.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

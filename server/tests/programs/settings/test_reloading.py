@@ -1,7 +1,5 @@
 """Tests that changed secret files take effect without a signal, and what that does to clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

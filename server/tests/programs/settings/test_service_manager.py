@@ -1,7 +1,5 @@
 """Tests what the servers do for systemd: priorities for its journal, and a reload that can fail."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

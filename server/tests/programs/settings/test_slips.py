@@ -1,7 +1,5 @@
 """Tests that both servers answer a slip in their settings or files in the same way."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import textwrap

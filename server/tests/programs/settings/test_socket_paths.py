@@ -1,7 +1,5 @@
 """Tests the paths of Unix sockets: their length, their characters, and what is in their way."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

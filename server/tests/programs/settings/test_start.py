@@ -1,7 +1,5 @@
 """Tests exit codes, signals, the ready file, the banner and reloads."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -386,7 +384,7 @@ class TestReload:
             context.load_cert_chain(made.client_cert, made.client_key)
             try:
                 PlainClient(server.address, tls=context, client_id=2).close()
-            except (ssl.SSLError, ConnectionError):
+            except ssl.SSLError, ConnectionError:
                 return False
             return True
 

@@ -3,8 +3,6 @@
 The conformance harness tests the protocol. The variable TICKETINGD names a build to use.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """Tests that both servers exit when they must, and don't when they are only asked to reload."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Tests both servers with silent connections on their ports, and without file descriptors."""
 
-from __future__ import annotations
-
 import resource
 import socket
 from collections import deque

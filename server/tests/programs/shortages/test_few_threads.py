@@ -1,7 +1,5 @@
 """Tests both servers at a limit on processes, which refuses every new thread."""
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack, closing, suppress
 from itertools import count

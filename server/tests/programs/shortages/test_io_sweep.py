@@ -1,7 +1,5 @@
 """Tests that the sweep notices a server that handles a failed call badly."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the system's cap on memory lowers the limits, so that a leak can't kill a server."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Floods ticketingd on one core and a disk of 1 GiB, while a client renews many tickets."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Tests that both servers recover by themselves from a table whose snapshot doesn't fit."""
 
-from __future__ import annotations
-
 import os
 import struct
 import time

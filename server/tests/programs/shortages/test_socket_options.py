@@ -1,7 +1,5 @@
 """Tests the servers and their admin tools on a system that refuses optional socket options."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Loads the cases in spec/certificates.toml."""
 
-from __future__ import annotations
-
 import ssl
 import tomllib
 from contextlib import suppress

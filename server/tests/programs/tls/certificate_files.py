@@ -1,7 +1,5 @@
 """Writes the TLS files for one of a server's ports, and has the server check them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

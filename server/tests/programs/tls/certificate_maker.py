@@ -17,8 +17,6 @@
 | `v1` | X.509 version 1, without extensions |
 """
 
-from __future__ import annotations
-
 import base64
 import textwrap
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Lets a test stop a TLS handshake between its steps."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import suppress

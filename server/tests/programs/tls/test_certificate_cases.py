@@ -1,7 +1,5 @@
 """Runs the cases in `spec/certificates.toml` against both servers."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl
@@ -93,7 +91,7 @@ def is_greeted(server: Server, client: ssl.SSLContext) -> bool:
                 return bool(secured.recv(1))
         except ssl.SSLCertVerificationError:
             raise
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
 

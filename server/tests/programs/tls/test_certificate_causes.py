@@ -1,7 +1,5 @@
 """Tests that both servers and `ticketing-admin` name the real cause of a TLS problem."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

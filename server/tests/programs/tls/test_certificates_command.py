@@ -1,7 +1,5 @@
 """Tests `ticketingd certificates`, alone and on the files of `ticketing-server certificates`."""
 
-from __future__ import annotations
-
 import subprocess
 from ipaddress import ip_address
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests that the servers and the admin tools spend bounded memory and time on PEM files."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

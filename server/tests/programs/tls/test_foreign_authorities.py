@@ -1,7 +1,5 @@
 """Tests `certificates --renew` with authorities that `openssl` has made."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tests how ticketingd answers a ClientHello. P-384 would more than double a handshake's cost."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import socket

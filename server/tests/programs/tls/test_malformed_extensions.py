@@ -1,7 +1,5 @@
 """Tests that a malformed extension lifts no limit, and matters only where a rule reads it."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests certificates on a cluster's ports."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The cases are those of `spec/certificates.toml`, with the client's certificates at the dialled node.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 from contextlib import closing
@@ -92,7 +90,7 @@ def ticketingd_admits(
                 plain.settimeout(WAIT_S)
                 try:
                     other.wrap_socket(plain, server_side=True).close()
-                except (ssl.SSLError, ConnectionError):
+                except ssl.SSLError, ConnectionError:
                     eventually(lambda: "the certificate was rejected: " in node.log, "a reason")
                     assert "--tls-client-ca" not in node.log
                     return False

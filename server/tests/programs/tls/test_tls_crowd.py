@@ -4,8 +4,6 @@ The server is frozen while the clients act, so it finds all their input at the s
 first answer to a ClientHello carries the signature.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

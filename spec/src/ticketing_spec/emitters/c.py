@@ -1,7 +1,5 @@
 """Generates the constants as a C header."""
 
-from __future__ import annotations
-
 from ticketing_spec.constants import Named, constants, is_op
 from ticketing_spec.model import Spec
 

@@ -1,7 +1,5 @@
 """Generates the constants as a C# 8 class."""
 
-from __future__ import annotations
-
 from xml.sax.saxutils import escape
 
 from ticketing_spec.constants import Named, camel, constants, is_op

@@ -1,7 +1,5 @@
 """Generates the servers' modules with the constants of the stored and peer formats."""
 
-from __future__ import annotations
-
 from ticketing_spec.emitters.python import literal
 from ticketing_spec.formats.model import Formats
 

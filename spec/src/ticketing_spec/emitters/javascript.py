@@ -1,7 +1,5 @@
 """Generates the constants as a TypeScript module."""
 
-from __future__ import annotations
-
 from ticketing_spec.constants import constants, is_op
 from ticketing_spec.model import Spec
 

@@ -1,7 +1,5 @@
 """Generates a Kaitai Struct description of all frames."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ticketing_spec.model import HOLDER_FIELDS, Enum, EnumValue, Field, Frame, Spec

@@ -1,7 +1,5 @@
 """Generates the names, types and descriptions of the metrics for both servers."""
 
-from __future__ import annotations
-
 import json
 
 from ticketing_spec.model import Metric, Spec

@@ -1,7 +1,5 @@
 """Generates the constants as a Python module."""
 
-from __future__ import annotations
-
 from ticketing_spec.constants import constants
 from ticketing_spec.model import Spec
 

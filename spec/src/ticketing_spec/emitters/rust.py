@@ -1,7 +1,5 @@
 """Generates the constants as a Rust module."""
 
-from __future__ import annotations
-
 from ticketing_spec.constants import Named, constants, is_op, width
 from ticketing_spec.model import Spec
 

@@ -1,7 +1,5 @@
 """Lists the generated constants files: one for each client, and those of the servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

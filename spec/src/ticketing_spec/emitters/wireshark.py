@@ -1,7 +1,5 @@
 """Generates a Wireshark dissector for all protocol versions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from ticketing_spec.model import Enum, Field, Frame, Spec

@@ -4,8 +4,6 @@ A layout's value is a dict of its fields. It leaves out what the encoder can wor
 lengths, counts and CRCs. An enum's value is its name.
 """
 
-from __future__ import annotations
-
 import hmac
 import struct
 from collections.abc import Mapping

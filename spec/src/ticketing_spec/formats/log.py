@@ -4,8 +4,6 @@ A segment's value has `log_id`, `segment`, `segment_bytes`, `is_closed` and `gro
 `records`, and the fields of its header that don't follow from the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from zlib import crc32

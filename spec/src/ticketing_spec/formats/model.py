@@ -1,7 +1,5 @@
 """The contents of formats.toml."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Generates FORMATS.md from a template, whose markers are `layouts NAME…` and `constants`."""
 
-from __future__ import annotations
-
 import re
 from struct import calcsize
 

@@ -4,8 +4,6 @@
 deadlines. You can skip both at first, and every line about `work`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ticketing_spec.locking.deadlines import Deadlines

@@ -5,8 +5,6 @@ is all, unless they exceed the turn's work budget. The second half of this modul
 backlog.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import IntEnum
 

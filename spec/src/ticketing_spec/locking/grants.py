@@ -1,7 +1,5 @@
 """Who gets a key next (PROTOCOL.md §7.3). Whatever may unblock a waiter calls `hand_on`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ticketing_spec.locking.replies import Dropped, DropReason, Granted

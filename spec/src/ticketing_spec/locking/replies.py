@@ -1,7 +1,5 @@
 """The frames that the model sends to clients, with the names and fields of PROTOCOL.md."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What the model remembers, in the terms of PROTOCOL.md §1."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal
 

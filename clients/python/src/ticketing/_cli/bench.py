@@ -1,7 +1,5 @@
 """The `bench` subcommand, which measures how fast a server grants and releases keys."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

@@ -1,7 +1,5 @@
 """The `check` subcommand, which judges and prints what a survey of all addresses has found."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys
@@ -215,4 +213,6 @@ def _table(rows: list[Row]) -> str:
     cells = [_cells(row) for row in rows]
     lines = [list(cells[0]), *(list(one.values()) for one in cells)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, line, widths)).rstrip() for line in lines)
+    return "\n".join(
+        "  ".join(map(str.ljust, line, widths, strict=True)).rstrip() for line in lines
+    )

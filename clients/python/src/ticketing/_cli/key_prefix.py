@@ -1,7 +1,5 @@
 """Warns about a key that lacks the prefix in TICKETING_KEY_PREFIX, which the command never adds."""
 
-from __future__ import annotations
-
 import os
 
 from ticketing._cli.outcomes import PREFIX_VARIABLE, say, shown

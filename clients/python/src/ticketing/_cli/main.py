@@ -1,7 +1,5 @@
 """The entry point for the `ticketing` command."""
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,7 +1,5 @@
 """Warns about a line in the style of flock(1), whose command `ticketing run` takes for keys."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """User-facing messages and exit codes for the `ticketing` command."""
 
-from __future__ import annotations
-
 import enum
 import re
 import sys

@@ -1,7 +1,5 @@
 """Makes the keys that `check` and `bench` lock, inside the prefix of a team's secret."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Finds out how the user can start `ticketing`, for the commands that messages suggest."""
 
-from __future__ import annotations
-
 import os
 import sys
 

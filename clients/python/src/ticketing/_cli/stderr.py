@@ -1,7 +1,5 @@
 """Writes to stderr without ever blocking the caller."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Says who holds a key. This module is imported only if a key isn't free, and for `inspect`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 

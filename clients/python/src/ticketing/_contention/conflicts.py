@@ -4,8 +4,6 @@ A wait also ends without the key if no server can be reached, or if the server h
 after a restart or a restore. A program that skips its job after a conflict must not skip it then.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

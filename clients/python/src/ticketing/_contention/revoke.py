@@ -1,7 +1,5 @@
 """Ends a ticket that another client may hold, for the `ticketing` command and the tooz driver."""
 
-from __future__ import annotations
-
 from ticketing._clock import now_ns
 from ticketing._driver.base import Driver
 from ticketing._driver.runner import Submission, Undo

@@ -1,7 +1,5 @@
 """Decides how long `close` waits for a server."""
 
-from __future__ import annotations
-
 from ticketing._core.deadlines import NS_PER_MS
 from ticketing._wire import constants_gen as c
 

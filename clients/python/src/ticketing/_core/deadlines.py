@@ -1,7 +1,5 @@
 """Keeps all request and ticket deadlines in one heap, so that one timer is enough."""
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Reads durations in the same forms as the server's commands, which `spec/durations.txt` lists."""
 
-from __future__ import annotations
-
 import re
 
 _NAMES = {

@@ -1,7 +1,5 @@
 """Opens the client's first connection."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ticketing._core.deadlines import NS_PER_MS

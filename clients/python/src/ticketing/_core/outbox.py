@@ -1,7 +1,5 @@
 """The outgoing frame queue."""
 
-from __future__ import annotations
-
 from ticketing._core.records import ALWAYS_RESENT, Request
 
 

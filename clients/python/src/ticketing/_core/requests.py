@@ -1,7 +1,5 @@
 """Keeps track of unanswered requests."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Decides what to do about a connection on which nothing arrives."""
 
-from __future__ import annotations
-
 import enum
 
 from ticketing._core.deadlines import NS_PER_S

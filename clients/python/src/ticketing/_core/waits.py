@@ -1,7 +1,5 @@
 """Counts the calls that have waited long for each key, so that a backlog causes one warning."""
 
-from __future__ import annotations
-
 from ticketing._core.records import Request
 
 

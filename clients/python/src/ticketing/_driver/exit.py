@@ -1,7 +1,5 @@
 """Delivers the blocking clients' releases when the program exits normally."""
 
-from __future__ import annotations
-
 import atexit
 from typing import TYPE_CHECKING, Protocol
 

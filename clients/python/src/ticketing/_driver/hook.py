@@ -1,7 +1,5 @@
 """Calls the program's event hook and logger without blocking the client."""
 
-from __future__ import annotations
-
 import collections
 import os
 import threading

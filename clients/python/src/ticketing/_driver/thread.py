@@ -3,8 +3,6 @@
 The thread runs none of the program's code, and uses nothing that gevent or eventlet replace.
 """
 
-from __future__ import annotations
-
 import _socket
 from collections.abc import Callable
 from contextlib import suppress

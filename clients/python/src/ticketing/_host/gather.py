@@ -4,8 +4,6 @@ No public API tells whether anybody can read a task's result, so this module rea
 attributes of asyncio. If they are missing or differ, it does nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable

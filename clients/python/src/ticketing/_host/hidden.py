@@ -4,8 +4,6 @@ A tuple's own `repr` isn't enough, because Sentry lists its members. Pickled cli
 of this module.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

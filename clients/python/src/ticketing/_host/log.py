@@ -1,7 +1,5 @@
 """Writes to the `ticketing` logger, importing `logging` only if somebody can read the line."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import suppress

@@ -4,8 +4,6 @@
 take a lock with the blocking client.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

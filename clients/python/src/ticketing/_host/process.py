@@ -1,7 +1,5 @@
 """Tells how this process is going to end."""
 
-from __future__ import annotations
-
 import os
 import sys
 

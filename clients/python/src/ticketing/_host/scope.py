@@ -1,7 +1,5 @@
 """Cancels an `async with` block whose ticket is lost."""
 
-from __future__ import annotations
-
 import asyncio
 import weakref
 from typing import Any

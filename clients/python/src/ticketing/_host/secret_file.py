@@ -1,7 +1,5 @@
 """Reads the first secret of a secret file. `spec/secret-files.txt` defines the format."""
 
-from __future__ import annotations
-
 import os
 import re
 

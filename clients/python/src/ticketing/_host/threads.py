@@ -5,8 +5,6 @@ still does its I/O on a real thread, so that a busy greenlet can't delay a renew
 wait through their library's hub, so that they don't block the other greenlets.
 """
 
-from __future__ import annotations
-
 import _socket
 import os
 import select

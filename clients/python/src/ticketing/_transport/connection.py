@@ -1,7 +1,5 @@
 """Moves bytes over a non-blocking socket, for both drivers."""
 
-from __future__ import annotations
-
 import _socket
 import os
 from collections.abc import Callable

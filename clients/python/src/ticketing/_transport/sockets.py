@@ -3,8 +3,6 @@
 It uses `_socket` because gevent and eventlet leave that module alone.
 """
 
-from __future__ import annotations
-
 import _socket
 import errno
 import os

@@ -3,8 +3,6 @@
 Numeric fields are represented as `int`, and all other fields as `bytes`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from struct import Struct
 

@@ -1,7 +1,5 @@
 """A client for the administration service, which finds out how the server wants to be called."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future, wait

@@ -1,7 +1,5 @@
 """Errors and exit codes for `ticketing-admin`."""
 
-from __future__ import annotations
-
 # The exit codes. Codes 0 to 5 mean the same as in `ticketing-server`.
 DONE = 0
 BUG = 1

@@ -1,7 +1,5 @@
 """Keeps a signal from ending a command while it has files to hand over."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

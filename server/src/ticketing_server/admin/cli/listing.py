@@ -1,7 +1,5 @@
 """Fetches lists of tickets or waiters page by page, and prints them as they come."""
 
-from __future__ import annotations
-
 import json
 import sys
 from argparse import Namespace

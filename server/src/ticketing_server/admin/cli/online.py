@@ -1,7 +1,5 @@
 """The `ticketing-admin` commands that talk to a running server."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Writes a command's results to standard output."""
 
-from __future__ import annotations
-
 import sys
 
 from ticketing_server.driver.logger import escape

@@ -4,8 +4,6 @@ Each call has a connection of its own, so a request is never sent on one that ma
 Proxy variables are ignored.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl
@@ -117,7 +115,7 @@ class OverConnect:
                     yield answer
         except TimeoutError:
             raise _NoAnswer(str(transport.timed_out(target)), NO_ANSWER) from None
-        except (OSError, IncompleteRead):
+        except OSError, IncompleteRead:
             raise _NoAnswer(str(transport.went_away(target.address)), NO_ANSWER) from None
         except HTTPException as error:
             raise _NoAnswer(

@@ -1,7 +1,5 @@
 """Calls the administration service over gRPC, as `ticketing-server` serves it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Parses command-line argument values. Error messages describe the accepted values."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 from pathlib import Path

@@ -4,8 +4,6 @@ The files stay on their file system, so the directory may be a mount point. spec
 the order of the steps.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from argparse import Namespace

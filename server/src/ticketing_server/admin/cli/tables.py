@@ -1,7 +1,5 @@
 r"""Formats the output of `ticketing-admin` as tables or JSON. JSON has only ASCII, with `\xNN`."""
 
-from __future__ import annotations
-
 import json
 import re
 import unicodedata

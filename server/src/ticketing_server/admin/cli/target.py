@@ -1,7 +1,5 @@
 """Determines which server `ticketing-admin` connects to and which secret it uses."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from argparse import Namespace

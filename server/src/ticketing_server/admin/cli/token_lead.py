@@ -3,8 +3,6 @@
 Every election raises the tokens to the clock. That is enough unless they are ahead of the clock.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """What the two transports of `ticketing-admin` share: their interface, TLS files and errors."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 the same log lines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 

@@ -1,7 +1,5 @@
 """Builds the administration service's responses."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Authorises and performs the admin actions requested from the web console."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from ticketing_server.admin.guard import Guard, bearer

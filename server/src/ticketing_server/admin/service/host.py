@@ -1,7 +1,5 @@
 """The interface between the administration service and the rest of the server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 This is the only server module that imports gRPC, and it is loaded only if `--admin-listen` is set.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -249,7 +247,7 @@ class _AuthInterceptor(grpc.aio.ServerInterceptor):
     ) -> health_pb2.HealthCheckResponse:
         try:
             request = await asyncio.wait_for(anext(requests), _PROBE_S)
-        except (TimeoutError, StopAsyncIteration):
+        except TimeoutError, StopAsyncIteration:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "no request arrived")
         if request.service not in _HEALTHY:
             await context.abort(grpc.StatusCode.NOT_FOUND, "no such service")

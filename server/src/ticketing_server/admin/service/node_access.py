@@ -1,7 +1,5 @@
 """Gives the administration service access to a durable server or a cluster node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Literal
 
 from ticketing_server.admin.service.host import ClusterInfo, MemberInfo, NodeInfo, OperationFailed

@@ -1,7 +1,5 @@
 """Implements the RPCs defined in `spec/admin.proto`, without depending on gRPC."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator

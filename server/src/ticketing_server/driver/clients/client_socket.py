@@ -1,7 +1,5 @@
 """Manages a client socket and feeds its incoming data to the dispatcher."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -334,7 +332,7 @@ class ClientSocket(asyncio.Protocol):
             return None
         try:
             connected: socket.socket | None = self.transport.get_extra_info("socket")
-        except (OSError, RuntimeError, AttributeError):
+        except OSError, RuntimeError, AttributeError:
             # Each event loop fails in its own way if the transport has just been closed.
             return None
         return connected

@@ -1,7 +1,5 @@
 """Bounds the memory that the limits on connections, waiters and held keys leave unbounded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from operator import itemgetter

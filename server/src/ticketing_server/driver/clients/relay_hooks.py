@@ -1,7 +1,5 @@
 """What the client listener needs from a node's relays."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Opens and configures client-facing sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -3,8 +3,6 @@
 A server stalls if its process is stopped, its machine is paused, or a call blocks its event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ connection that has sent its ClientHello. In a crowd, the clients would give up 
 came back for the second step, and a leader would miss its heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Keeps a mistyped path from creating an empty data directory next to the real data."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Opens a data directory, and refuses that of a newer release before anything is written to it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from contextlib import closing

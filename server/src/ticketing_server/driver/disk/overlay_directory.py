@@ -3,8 +3,6 @@
 This lets the server do a dry run of its startup without modifying any files.
 """
 
-from __future__ import annotations
-
 import builtins
 
 from ticketing_server.storage.directory import Directory

@@ -4,8 +4,6 @@ The subprocess only reads files, so the server can keep writing. The subprocess 
 than forked, so it shares no locks, threads or open files with the server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Keeps enough of the disk free for the snapshot that lets a node delete its log."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

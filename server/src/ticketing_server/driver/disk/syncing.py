@@ -1,7 +1,5 @@
 """Flushes files and directories to permanent storage."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

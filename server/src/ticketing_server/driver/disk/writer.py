@@ -3,8 +3,6 @@
 Entries that arrive during a sync are written together in the next group.
 """
 
-from __future__ import annotations
-
 import errno
 import sys
 import time

@@ -1,7 +1,5 @@
 """Accepts connections on the peer port, and limits those that aren't admitted yet."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

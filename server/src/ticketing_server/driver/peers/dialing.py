@@ -1,7 +1,5 @@
 """Opens a TCP connection to a peer, within a time limit that leaves out DNS and TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """Settings for peer connections, and the interface for handling messages from peers."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The secrets and certificates that nodes use to authenticate each other."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ticketing_server.driver.peers.host import PeerKeys

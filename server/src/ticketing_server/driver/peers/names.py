@@ -1,7 +1,5 @@
 """Resolves a peer's host name, so that slow or failing DNS doesn't keep nodes apart."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

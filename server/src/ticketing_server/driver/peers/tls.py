@@ -1,7 +1,5 @@
 """The options of TLS connections between nodes, and the explanations of their failures."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """The two connections of one relay, which copy their input to each other."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

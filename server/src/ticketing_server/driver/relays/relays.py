@@ -4,8 +4,6 @@ A relay is one connection to the leader's peer port. After the peer handshake, t
 as a client's socket, so the greeting, the proofs and all limits are the leader's own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque

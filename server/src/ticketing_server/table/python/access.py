@@ -1,7 +1,5 @@
 """Finds the keys that a command names, and checks them against a connection's prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

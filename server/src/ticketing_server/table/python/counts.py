@@ -1,7 +1,5 @@
 """Building blocks for the lock table's metrics. The counters themselves are in `state`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from ticketing_server.table.reports import Histogram

@@ -15,8 +15,6 @@ its oldest ticket and the one that a command refers to. Other expired tickets co
 the backlog reaches them.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any
 

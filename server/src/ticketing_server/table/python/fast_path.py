@@ -8,8 +8,6 @@ A function call costs about as much as a whole request does here. The loop there
 few steps of `_hold` and `_end` that apply, with local variables, and adds up its counts at the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 from typing import Any

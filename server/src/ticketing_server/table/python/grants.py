@@ -19,8 +19,6 @@ and for each call to `apply`. A key with eligible waiters left joins `pending`. 
 their queue until a later call serves them, so nobody overtakes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from struct import Struct
 

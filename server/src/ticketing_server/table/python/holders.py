@@ -1,7 +1,5 @@
 """Tickets, their leases, and the data structures for keys that several tickets may hold."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -12,8 +12,6 @@ limit after the keys of each ticket and waiter, and the pending keys at the end.
 Apart from the table itself, only this module may use the table's private attributes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import chain, islice

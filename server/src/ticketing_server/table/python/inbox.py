@@ -1,7 +1,5 @@
 """Collects the reference table's input in memory mode, and spreads expensive input over turns."""
 
-from __future__ import annotations
-
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND
 from ticketing_server.protocol.wire import INSPECT, Command, split, split_uniform
 from ticketing_server.table import batches

@@ -1,7 +1,5 @@
 """Says who holds a key, for inspect requests and for the administration."""
 
-from __future__ import annotations
-
 from itertools import islice
 from struct import Struct
 

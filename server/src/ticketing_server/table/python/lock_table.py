@@ -40,8 +40,6 @@ reattach to their waiters, so these waiters are removed. All of this is done in 
 `expiry`), so the number of waiters doesn't affect how quickly a term begins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from struct import Struct
 from typing import Any

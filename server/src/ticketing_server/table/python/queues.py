@@ -1,7 +1,5 @@
 """Waiters, the queue of each key, and the line of all waiters in arrival order."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
 from itertools import islice

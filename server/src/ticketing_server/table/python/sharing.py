@@ -4,8 +4,6 @@ A held key has either one exclusive `Ticket`, or a `Holders` object with any num
 tickets. The methods here hide that difference from the other layers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ticketing_server.table.python.holders import Holders, Ticket

@@ -5,8 +5,6 @@ ticket doesn't know the length of its lease, so a renewal is what tells a live h
 cooldown.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import islice
 

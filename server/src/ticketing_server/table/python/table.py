@@ -1,7 +1,5 @@
 """Gives the reference lock table the interface that the rest of the server uses."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from itertools import chain, filterfalse, islice
 from struct import Struct

@@ -1,7 +1,5 @@
 """Creates, changes and removes tickets. `grants` decides who gets the keys afterwards."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from ticketing_server.table.deadlines import MS

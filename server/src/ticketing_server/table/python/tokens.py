@@ -1,7 +1,5 @@
 """Creates fencing tokens as 8-byte strings, so that they can be copied directly into replies."""
 
-from __future__ import annotations
-
 from struct import Struct
 
 _TOKENS_PER_BLOCK = 1024

@@ -1,7 +1,5 @@
 """Adds waiters to queues, attaches and detaches them, and removes them. `grants` serves them."""
 
-from __future__ import annotations
-
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.table.deadlines import MS, NEVER
 from ticketing_server.table.link import Link

@@ -7,8 +7,6 @@ leader uses these estimates, so they don't have to match between nodes. They lea
 grants of shared keys, which the table limits itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ticketing_server.protocol import constants_gen as c
