@@ -47,7 +47,7 @@ public final class Bench {
         void call(long beganNs, long untilNs) {
             pair.apply(key)
                     .whenComplete(
-                            (nothing, failure) -> {
+                            (_, failure) -> {
                                 long endedNs = System.nanoTime();
                                 times.add(endedNs - beganNs);
                                 if (failure != null) {

@@ -97,7 +97,7 @@ final class BlockingApi implements Api {
         try {
             ticket.lost().toCompletableFuture().get(timeoutMs, TimeUnit.MILLISECONDS);
             return true;
-        } catch (TimeoutException e) {
+        } catch (TimeoutException _) {
             return false;
         }
     }

@@ -48,7 +48,7 @@ final class Codec {
                                                 fields.bytes("seed"), fields.number("connection")));
                 default -> null;
             };
-        } catch (Malformed e) {
+        } catch (Malformed _) {
             return Answer.error("malformed");
         }
     }

@@ -187,7 +187,7 @@ public final class Main {
                 () -> {
                     try {
                         running.task.get(afterMs, TimeUnit.MILLISECONDS);
-                    } catch (TimeoutException e) {
+                    } catch (TimeoutException _) {
                         running.thread.interrupt();
                     } catch (Exception e) {
                         throw new IllegalStateException(e);
@@ -200,7 +200,7 @@ public final class Main {
             return verbs.run(verb, fields);
         } catch (TicketingException e) {
             return Answer.error(e);
-        } catch (InterruptedException | CancellationException e) {
+        } catch (InterruptedException | CancellationException _) {
             return Answer.error("cancelled");
         } catch (Exception e) {
             return failed(e);
@@ -216,7 +216,7 @@ public final class Main {
     private static Answer await(Running running, long timeoutMs) throws InterruptedException {
         try {
             return running.task.get(timeoutMs, TimeUnit.MILLISECONDS);
-        } catch (TimeoutException e) {
+        } catch (TimeoutException _) {
             return Answer.error("pending");
         } catch (java.util.concurrent.ExecutionException e) {
             throw new IllegalStateException(e);
@@ -272,7 +272,7 @@ public final class Main {
     private static boolean isSocket(Path descriptor) {
         try {
             return Files.readSymbolicLink(descriptor).toString().startsWith("socket:");
-        } catch (IOException e) {
+        } catch (IOException _) {
             return false; // It has just been closed.
         }
     }

@@ -67,7 +67,7 @@ final class Options {
     static int limit(Fields fields) {
         try {
             return Integer.parseInt(fields.word("limit", ""));
-        } catch (NumberFormatException e) {
+        } catch (NumberFormatException _) {
             throw new TicketingException(
                     TicketingException.Kind.INVALID_ARGUMENT, "the limit is not an int");
         }

@@ -230,7 +230,7 @@ final class Verbs {
                 used.api().withTicket(used.client(), text(fields.bytes("key")), fields, body);
             }
             return body.report(Answer.ok());
-        } catch (Body.Raised e) {
+        } catch (Body.Raised _) {
             return Answer.error("body");
         } catch (TicketingException e) {
             return body.report(Answer.error(e));

@@ -14,7 +14,7 @@ final class Job {
         record("start", token);
         try {
             Thread.sleep(100);
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
         }
         record("end", token);

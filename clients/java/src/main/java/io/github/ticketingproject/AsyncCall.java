@@ -41,7 +41,7 @@ final class AsyncCall<T> implements Call {
             future.completeExceptionally(e);
             return future;
         }
-        future.whenComplete((value, error) -> {
+        future.whenComplete((_, _) -> {
             if (!isSettled) {
                 driver.abandon(this, request);
             }

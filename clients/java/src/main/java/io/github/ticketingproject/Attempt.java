@@ -39,7 +39,7 @@ final class Attempt {
         if (held != null) {
             try {
                 held.close();
-            } catch (IOException e) {
+            } catch (IOException _) {
                 // It is safe to ignore this error, because the socket is no longer in use.
             }
         }

@@ -492,7 +492,7 @@ public final class ClientBuilder {
         String known = environment.text("HOSTNAME", environment.text("COMPUTERNAME", ""));
         try {
             known = Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();
-        } catch (IOException e) {
+        } catch (IOException _) {
             // Ignore the error: the file exists only on Linux.
         }
         if (!known.isEmpty()) {
@@ -500,7 +500,7 @@ public final class ClientBuilder {
         }
         try {
             return InetAddress.getLocalHost().getHostName();
-        } catch (UnknownHostException e) {
+        } catch (UnknownHostException _) {
             return "unknown";
         }
     }

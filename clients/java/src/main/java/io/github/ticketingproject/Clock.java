@@ -68,7 +68,7 @@ final class Clock {
         try {
             String text = Files.readString(UPTIME);
             return (long) (Double.parseDouble(text.substring(0, text.indexOf(' '))) * 1e9);
-        } catch (IOException | RuntimeException | OutOfMemoryError e) {
+        } catch (IOException | RuntimeException | OutOfMemoryError _) {
             return 0;
         }
     }

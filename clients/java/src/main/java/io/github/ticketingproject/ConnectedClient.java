@@ -58,7 +58,7 @@ final class ConnectedClient implements TicketingClient {
                     task.run();
                 }
             });
-        } catch (Throwable e) {
+        } catch (Throwable _) {
             fallback.execute(task);
         }
     }
@@ -81,7 +81,7 @@ final class ConnectedClient implements TicketingClient {
 
     CompletableFuture<TicketingClient> openAsync() {
         CompletableFuture<TicketingClient> opened = async(this::opened, ConnectedClient::open);
-        opened.whenComplete((client, error) -> {
+        opened.whenComplete((client, _) -> {
             if (client != this) {
                 closeAsync();
             }

@@ -106,7 +106,7 @@ final class Connections {
     private void runPrimary(Attempt attempt, Endpoint endpoint, String address) throws IOException {
         byte[] secret = transport.secret();
         Stream stream = transport.open(endpoint, address, attempt);
-        driver.enter((core, nowNs) -> {
+        driver.enter((core, _) -> {
             core.connected(attempt.serial(), secret);
             threads.add(driver.startWorker("ticketing-write", () -> write(attempt, stream)));
             return null;
@@ -150,7 +150,7 @@ final class Connections {
                     output = nextOutput(attempt)) {
                 stream.write(output);
             }
-        } catch (IOException e) {
+        } catch (IOException _) {
             // The reader thread will detect the same failure, if it hasn't already.
         }
     }

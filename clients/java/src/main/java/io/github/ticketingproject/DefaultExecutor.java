@@ -51,7 +51,7 @@ final class DefaultExecutor implements Executor {
         for (Runnable task = tasks.poll(); task != null; task = tasks.poll()) {
             try {
                 callThread();
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 // There is no further thread, so this one runs the remaining tasks too.
             }
             task.run();

@@ -41,7 +41,7 @@ final class EventHook {
         }
         try {
             courier.execute(() -> deliver(event));
-        } catch (OutOfMemoryError e) {
+        } catch (OutOfMemoryError _) {
             // An event is no reason to give up the client's tickets.
         }
     }

@@ -33,7 +33,7 @@ public final class Key implements Comparable<Key> {
         try {
             ByteBuffer encoded = StandardCharsets.UTF_8.newEncoder().encode(CharBuffer.wrap(text));
             return new Key(Arrays.copyOf(encoded.array(), encoded.limit()));
-        } catch (CharacterCodingException e) {
+        } catch (CharacterCodingException _) {
             throw Arguments.invalid("the key is not valid Unicode: it has half a surrogate pair");
         }
     }

@@ -35,7 +35,7 @@ final class Log {
                             null);
                 }
             });
-        } catch (OutOfMemoryError e) {
+        } catch (OutOfMemoryError _) {
             // A log line is no reason to stop the client.
         }
     }
@@ -51,7 +51,7 @@ final class Log {
                 logger = System.getLogger("io.github.ticketingproject");
             }
             logger.log(level, text, cause);
-        } catch (Throwable e) {
+        } catch (Throwable _) {
             // A failing logger must not break the client, and there is nowhere to report the
             // failure.
         }

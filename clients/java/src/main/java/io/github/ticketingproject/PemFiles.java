@@ -148,7 +148,7 @@ final class PemFiles {
             signature.initVerify(certificate.getPublicKey());
             signature.update(message);
             return signature.verify(signed);
-        } catch (GeneralSecurityException e) {
+        } catch (GeneralSecurityException _) {
             return false;
         }
     }

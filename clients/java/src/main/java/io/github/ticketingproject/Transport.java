@@ -68,7 +68,7 @@ final class Transport {
         socket.connect(new InetSocketAddress(InetAddress.getByName(address), endpoint.port()));
         try {
             socket.setTcpNoDelay(true);
-        } catch (SocketException e) {
+        } catch (SocketException _) {
             // The connection works without the option. If it is broken, the first read fails.
         }
         return Stream.of(sockets == null ? socket : speakTls(sockets, socket, endpoint));

@@ -212,7 +212,7 @@ class AwaitLossTest {
         FutureTask<Optional<LostReason>> inCallback =
                 new FutureTask<>(() -> acquired.get().awaitLoss(FOREVER));
         try (TicketingClient hooked =
-                TestServer.shared().client().onEvent(event -> inHook.run()).build()) {
+                TestServer.shared().client().onEvent(_ -> inHook.run()).build()) {
             // The key is held, so the callback is attached before the grant.
             Ticket first = client.acquire(key);
             hooked.acquireAsync(key)

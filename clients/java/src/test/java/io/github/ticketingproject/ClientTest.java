@@ -128,7 +128,7 @@ class ClientTest {
                     own,
                     assertThrows(Exception.class, () -> withBriefTicket(client, "lost", failing)));
             assertInstanceOf(TicketingException.class, own.getSuppressed()[0]);
-            assertEquals(7, client.<Integer, RuntimeException>withTicket("lost", ticket -> 7));
+            assertEquals(7, client.<Integer, RuntimeException>withTicket("lost", _ -> 7));
         }
     }
 
@@ -224,7 +224,7 @@ class ClientTest {
         builder.onEvent(event -> {
             try {
                 mayGoOn.await();
-            } catch (InterruptedException e) {
+            } catch (InterruptedException _) {
                 seen.add("interrupted");
             }
             seen.add(event.getClass().getSimpleName());

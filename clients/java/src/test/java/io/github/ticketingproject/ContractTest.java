@@ -128,7 +128,7 @@ class ContractTest {
     @MethodSource("clients")
     void anErrorReleasesAndAnInterruptAcquiresNothing(TicketingClient client) throws Exception {
         TicketAction<RuntimeException> failing =
-                ticket -> {
+                _ -> {
                     throw new InternalError();
                 };
         assertThrows(InternalError.class, () -> client.runWithTicket("out", failing));

@@ -36,7 +36,7 @@ class ExecutorTest {
     @Test
     void rejectedTasksRunOnOtherThreads() throws Exception {
         ClientBuilder builder = TestServer.shared().client();
-        builder.executor(task -> {
+        builder.executor(_ -> {
             throw new RejectedExecutionException();
         });
         try (TicketingClient client = builder.build()) {
@@ -65,7 +65,7 @@ class ExecutorTest {
     @Test
     void tasksOfAFailingExecutorRunOnOtherThreads() throws Exception {
         ClientBuilder builder = TestServer.shared().client();
-        builder.executor(task -> {
+        builder.executor(_ -> {
             throw new AssertionError("the executor fails");
         });
         try (TicketingClient client = builder.build()) {
@@ -78,7 +78,7 @@ class ExecutorTest {
     void theTicketOfADroppedTaskIsNotRenewed() throws Exception {
         SilentLogger log = new SilentLogger();
         ClientBuilder builder = TestServer.shared().client().logger(log);
-        try (TicketingClient client = builder.executor(task -> {}).build()) {
+        try (TicketingClient client = builder.executor(_ -> {}).build()) {
             client.acquireAsync("dropped");
             TestServer.eventually(
                     "the ticket is missed",

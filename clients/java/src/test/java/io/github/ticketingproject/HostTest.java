@@ -86,7 +86,7 @@ class HostTest {
 
     @Test
     void aBlockedExecutorDelaysNoLossAndNoBlockingCall() throws Exception {
-        ClientBuilder builder = TestServer.shared().client().executor(task -> testEnded.join());
+        ClientBuilder builder = TestServer.shared().client().executor(_ -> testEnded.join());
         try (TicketingClient client = builder.build()) {
             Ticket ticket = client.acquire("blocked-executor");
             CompletionStage<LostReason> lost = ticket.lost();
@@ -123,7 +123,7 @@ class HostTest {
             Error error = new InternalError("a test");
             TestServer.failThread(client, error);
             assertEquals(LostReason.CLOSED, await(lost));
-            assertEquals(error, await(waiting.handle((value, failure) -> failure)).getCause());
+            assertEquals(error, await(waiting.handle((_, failure) -> failure)).getCause());
             assertEquals(error, ClientTest.fails(Kind.CLOSED, client::ping).getCause());
             ClientTest.fails(Kind.LOST, ticket::close);
         }
@@ -155,7 +155,7 @@ class HostTest {
                 TicketingClient other = server.client().build();
                 TicketingClient client =
                         relay.client().replyTimeout(TestServer.UNIT.dividedBy(10)).build()) {
-            client.runWithTicket("leaving", LONG, ticket -> relay.cut());
+            client.runWithTicket("leaving", LONG, _ -> relay.cut());
             assertEquals(Optional.empty(), other.tryAcquire("leaving"));
             relay.leadTo(server.port());
             other.acquire("leaving").release();
@@ -217,7 +217,7 @@ class HostTest {
         try (ServerSocket frozen = new ServerSocket()) {
             try {
                 frozen.bind(new InetSocketAddress("127.0.0.2", port));
-            } catch (BindException e) {
+            } catch (BindException _) {
                 abort("this system has only one loopback address");
             }
             assertEquals(

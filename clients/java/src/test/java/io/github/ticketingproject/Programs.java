@@ -124,7 +124,7 @@ final class Programs {
         ballast = null;
         lost.get();
         System.out.println("lost");
-        Throwable cause = waiting.handle((value, error) -> error).get();
+        Throwable cause = waiting.handle((_, error) -> error).get();
         while (cause.getCause() != null) { // Linking a lambda wraps the error.
             cause = cause.getCause();
         }
@@ -141,7 +141,7 @@ final class Programs {
                 Object[] more = new Object[slots];
                 more[0] = ballast;
                 ballast = more;
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 slots /= 8;
             }
         }
@@ -154,7 +154,7 @@ final class Programs {
         for (int bytes = 1 << 16; bytes > 0; ) {
             try {
                 buffers.add(ByteBuffer.allocateDirect(bytes));
-            } catch (OutOfMemoryError e) {
+            } catch (OutOfMemoryError _) {
                 bytes /= 256;
             }
         }

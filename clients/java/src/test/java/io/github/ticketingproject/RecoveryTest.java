@@ -35,7 +35,7 @@ class RecoveryTest {
             TestServer.failThread(client, error);
             assertEquals(LostReason.CLOSED, await(lost));
             TicketingException failure =
-                    (TicketingException) await(waiting.handle((value, thrown) -> thrown));
+                    (TicketingException) await(waiting.handle((_, thrown) -> thrown));
             assertEquals(error, failure.getCause());
             client.ping();
             assertEquals(Kind.CONNECTION, failure.kind());
@@ -63,7 +63,7 @@ class RecoveryTest {
             Driver driver = ((ConnectedClient) client).driver();
             TestServer.eventually(
                     "the release is queued",
-                    () -> driver.enter((core, nowNs) -> core.hasPendingCleanup()));
+                    () -> driver.enter((core, _) -> core.hasPendingCleanup()));
             TestServer.failThread(client, new OutOfMemoryError("a test"));
             leaving.get();
         }

@@ -61,7 +61,7 @@ final class Relay implements AutoCloseable {
         while (!listener.isClosed()) {
             try {
                 forward(listener.accept());
-            } catch (IOException e) {
+            } catch (IOException _) {
                 // Either the relay was closed, or the client sees its connection end.
             }
         }
@@ -84,7 +84,7 @@ final class Relay implements AutoCloseable {
                 to) {
             to.setTcpNoDelay(true);
             from.getInputStream().transferTo(to.getOutputStream());
-        } catch (IOException e) {
+        } catch (IOException _) {
             // Both sides see the connection end.
         }
     }

@@ -108,7 +108,7 @@ class StressTest {
     private static void acquireAndRelease(TicketingClient client) {
         try {
             client.acquire("cancel").release();
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             // This exception is expected. The test checks that the interrupted call leaves no
             // ticket or waiter behind.
         }
@@ -140,7 +140,7 @@ class StressTest {
                             });
             each(
                     100,
-                    number -> {
+                    _ -> {
                         client.acquire("queue", options).release();
                         settled.incrementAndGet();
                     });
@@ -162,7 +162,7 @@ class StressTest {
         for (int batch = 0; batch < 5; batch++) {
             each(
                     20,
-                    number -> {
+                    _ -> {
                         for (int left = 100; left > 0; left--) {
                             try (TicketingClient client = server.client().build()) {
                                 client.ping();

@@ -41,7 +41,7 @@ class ThreadsTest {
         CountDownLatch events = new CountDownLatch(2);
         EventHook hook =
                 new EventHook(
-                        event -> {
+                        _ -> {
                             events.countDown();
                             throw new AssertionError("the hook fails");
                         },

@@ -194,6 +194,6 @@ final class Names extends Alarm {
     }
 
     private Name name(String host) {
-        return names.computeIfAbsent(host, unused -> new Name());
+        return names.computeIfAbsent(host, _ -> new Name());
     }
 }

@@ -20,7 +20,7 @@ public record Reference(long token, Key key) {
             try {
                 return new Reference(
                         Long.parseUnsignedLong(parts.group(1)), Key.of(unescape(parts.group(2))));
-            } catch (NumberFormatException | TicketingException e) {
+            } catch (NumberFormatException | TicketingException _) {
                 // The token or the key is too long. Fall through to the error below.
             }
         }

@@ -158,7 +158,7 @@ final class Replies {
 
     private boolean readError(Reply reply, long nowNs) throws Malformed {
         if (reply.code() == ERROR_NOT_SERVING) {
-            core.requests.match(reply.id(), r -> true); // It had no effect and is resent.
+            core.requests.match(reply.id(), _ -> true); // It had no effect and is resent.
             return true;
         }
         Kind kind = REQUEST_ERROR_KINDS.get(reply.code());
@@ -166,7 +166,7 @@ final class Replies {
             String name = ERRORS.get(reply.code()).name();
             throw new Malformed(name + " about request " + Long.toUnsignedString(reply.id()));
         }
-        Request request = core.requests.takePending(reply.id(), r -> true);
+        Request request = core.requests.takePending(reply.id(), _ -> true);
         Failure failure = new Failure(kind, describeError(reply));
         if (request.op == OP_RELEASE) {
             if (!request.settled) {

@@ -221,7 +221,7 @@ final class Rounds {
                 failures.values().stream()
                         .map(attempt -> attempt.failure.cause())
                         .filter(Objects::nonNull)
-                        .reduce((first, last) -> last)
+                        .reduce((_, last) -> last)
                         .orElse(null);
         if (!isWelcomed
                 && failures.values().stream().anyMatch(r -> r.failure.kind() == Kind.AUTH)) {

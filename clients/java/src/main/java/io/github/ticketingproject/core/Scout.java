@@ -107,7 +107,7 @@ final class Scout extends Alarm {
                 throw new Malformed("the node sent no valid welcome");
             }
             return onWelcome(Handshake.welcome(reply), nowNs);
-        } catch (Malformed e) {
+        } catch (Malformed _) {
             tryNext(nowNs);
             return null;
         }

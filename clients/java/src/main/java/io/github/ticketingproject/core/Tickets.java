@@ -59,7 +59,7 @@ final class Tickets {
             tokensByKey.clear();
             for (HeldTicket ticket : held.values()) {
                 for (Key one : ticket.keys) {
-                    tokensByKey.computeIfAbsent(one, absent -> new ArrayList<>()).add(ticket.token);
+                    tokensByKey.computeIfAbsent(one, _ -> new ArrayList<>()).add(ticket.token);
                 }
             }
         }

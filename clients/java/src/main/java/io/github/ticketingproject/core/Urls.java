@@ -134,7 +134,7 @@ public final class Urls {
         try {
             Inet6Address.ofLiteral(text);
             return true;
-        } catch (IllegalArgumentException e) {
+        } catch (IllegalArgumentException _) {
             return false;
         }
     }
@@ -148,7 +148,7 @@ public final class Urls {
         try {
             ByteBuffer bytes = ByteBuffer.wrap(unescape(text));
             path = StandardCharsets.UTF_8.newDecoder().decode(bytes).toString();
-        } catch (CharacterCodingException | IllegalArgumentException e) {
+        } catch (CharacterCodingException | IllegalArgumentException _) {
             // Ignore the error here; the check below rejects the invalid path.
         }
         if (path == null || !path.startsWith("/") || path.length() < 2 || path.contains("\0")) {

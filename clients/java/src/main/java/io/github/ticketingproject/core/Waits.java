@@ -16,6 +16,6 @@ final class Waits {
 
     /** Removes a call that has its result. */
     void end(Request request) {
-        counts.computeIfPresent(request.keys.get(0), (key, count) -> count == 1 ? null : count - 1);
+        counts.computeIfPresent(request.keys.get(0), (_, count) -> count == 1 ? null : count - 1);
     }
 }

@@ -28,7 +28,7 @@ public final class Holders {
             while (body.hasRemaining()) {
                 oldest.add(holder(body));
             }
-        } catch (BufferUnderflowException e) {
+        } catch (BufferUnderflowException _) {
             throw new Malformed("the last holder is incomplete");
         }
         if (oldest.size() > INSPECT_HOLDERS_MAX) {
@@ -54,7 +54,7 @@ public final class Holders {
         String label;
         try {
             label = StandardCharsets.UTF_8.newDecoder().decode(ByteBuffer.wrap(bytes)).toString();
-        } catch (CharacterCodingException e) {
+        } catch (CharacterCodingException _) {
             throw new Malformed("a holder's label is not UTF-8");
         }
         if (bytes.length > LABEL_BYTES_MAX || label.chars().anyMatch(Character::isISOControl)) {

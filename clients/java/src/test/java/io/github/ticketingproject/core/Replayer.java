@@ -133,7 +133,7 @@ final class Replayer {
             case "acquire" -> acquire(call);
             case "adopt" -> core.adopt(words.next(), nextLease(), call, nowNs);
             case "extend" -> core.extend(nextTicket(), nextNumber(), call, nowNs);
-            case "inspect" -> core.inspect(Key.of(words.next()), inspection -> {}, call, nowNs);
+            case "inspect" -> core.inspect(Key.of(words.next()), _ -> {}, call, nowNs);
             case "ping" -> core.ping(call, nowNs);
             default -> throw new IllegalArgumentException("unknown line: " + verb);
         };

@@ -39,7 +39,7 @@ class ShedLockMinimumHoldTest {
 
     private SimpleLock lock(Duration atLeast) {
         InvocationHandler handler =
-                (proxy, method, arguments) ->
+                (_, method, arguments) ->
                         interceptors
                                 .getOrDefault(method.getName(), Callable::call)
                                 .around(() -> method.invoke(client, arguments));
@@ -106,7 +106,7 @@ class ShedLockMinimumHoldTest {
         SimpleLock lock = lock(TEN_MINUTES);
         interceptors.put(
                 "acquireAsync",
-                call -> {
+                _ -> {
                     queueAnotherClient();
                     return CompletableFuture.failedFuture(
                             new TicketingException(Kind.OVERLOADED, "no room"));
@@ -130,7 +130,7 @@ class ShedLockMinimumHoldTest {
         SimpleLock lock = lock(TEN_MINUTES);
         interceptors.put(
                 "inspectAsync",
-                call -> {
+                _ -> {
                     throw new UnsupportedOperationException();
                 });
         lock.unlock();

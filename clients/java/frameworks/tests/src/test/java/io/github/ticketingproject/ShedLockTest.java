@@ -161,7 +161,7 @@ class ShedLockTest {
     @Test
     void aFakeClientSkipsATickWhileItsKeyIsHeld() throws Exception {
         FakeClient fake = new FakeClient();
-        fake.runWithTicket(name, ticket -> assertThat(lock(fake, HOUR, ZERO)).isEmpty());
+        fake.runWithTicket(name, _ -> assertThat(lock(fake, HOUR, ZERO)).isEmpty());
         lock(fake, HOUR, TEN_MINUTES).orElseThrow().unlock();
         assertThat(lock(fake, HOUR, ZERO)).isEmpty();
     }

@@ -273,7 +273,7 @@ class SpringBootTest {
     @Test
     void theApplicationsOwnBeansWin() {
         runner.withBean(TicketingClient.class, FakeClient::new)
-                .withBean(LockProvider.class, () -> configuration -> Optional.empty())
+                .withBean(LockProvider.class, () -> _ -> Optional.empty())
                 .withPropertyValues("management.health.ticketing.enabled=false")
                 .run(context -> {
                     assertThat(context)

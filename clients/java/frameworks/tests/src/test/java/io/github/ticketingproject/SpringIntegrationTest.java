@@ -212,7 +212,7 @@ class SpringIntegrationTest {
     void aWaitThatEndsInAnOutageIsNoConflictOnAServerWithoutInspect() throws Exception {
         AtomicBoolean isAway = new AtomicBoolean(true);
         InvocationHandler old =
-                (proxy, method, arguments) -> {
+                (_, method, arguments) -> {
                     if (method.getName().startsWith("inspect")) {
                         throw new TicketingException(Kind.INVALID_ARGUMENT, "upgrade_pending");
                     }
@@ -251,7 +251,7 @@ class SpringIntegrationTest {
 
     private LockRegistryLeaderInitiator initiator(TicketingLockRegistry locks) {
         var initiator = new LockRegistryLeaderInitiator(locks, new DefaultCandidate(null, name));
-        initiator.setApplicationEventPublisher(event -> {});
+        initiator.setApplicationEventPublisher(_ -> {});
         initiator.setBusyWaitMillis(BRIEF.toMillis()); // The other must queue in this time.
         initiator.start();
         return initiator;

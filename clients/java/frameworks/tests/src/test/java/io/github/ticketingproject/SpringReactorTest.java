@@ -55,14 +55,13 @@ class SpringReactorTest {
                 };
         Class<?>[] types = {TicketingClient.class};
         return (TicketingClient)
-                Proxy.newProxyInstance(
-                        types[0].getClassLoader(), types, (proxy, method, arguments) -> granted);
+                Proxy.newProxyInstance(types[0].getClassLoader(), types, (_, _, _) -> granted);
     }
 
     @Test
     void aLateTicketIsReleased() {
         FakeTicket late = new FakeTicket(1, "k");
-        withTicket(grantingLate(late), "k", ticket -> Mono.never()).subscribe().dispose();
+        withTicket(grantingLate(late), "k", _ -> Mono.never()).subscribe().dispose();
         assertThat(late.isHeld()).isFalse();
     }
 
@@ -71,7 +70,7 @@ class SpringReactorTest {
         FakeTicket late = new FakeTicket(1, "k");
         Mono.usingWhen(
                         Mono.fromFuture(grantingLate(late).acquireAsync("k")),
-                        ticket -> Mono.never(),
+                        _ -> Mono.never(),
                         ticket -> Mono.fromFuture(ticket.releaseAsync()))
                 .subscribe()
                 .dispose();
@@ -97,10 +96,9 @@ class SpringReactorTest {
             holder.dispose();
             server.expectEmpty();
 
-            assertThat(withTicket(client, "k", ticket -> Mono.just(7)).block(PATIENCE))
-                    .isEqualTo(7);
-            assertThat(withTicket(client, "k", ticket -> Mono.empty()).block(PATIENCE)).isNull();
-            var failing = withTicket(client, "k", ticket -> Mono.error(new ArithmeticException()));
+            assertThat(withTicket(client, "k", _ -> Mono.just(7)).block(PATIENCE)).isEqualTo(7);
+            assertThat(withTicket(client, "k", _ -> Mono.empty()).block(PATIENCE)).isNull();
+            var failing = withTicket(client, "k", _ -> Mono.error(new ArithmeticException()));
             assertThatThrownBy(() -> failing.block(PATIENCE))
                     .isInstanceOf(ArithmeticException.class);
             server.expectEmpty();
@@ -111,7 +109,7 @@ class SpringReactorTest {
     void aLossIsAnError() {
         FakeClient fake = new FakeClient();
         Runnable lose = () -> fake.tickets().getFirst().lose(LostReason.OPERATOR);
-        var result = withTicket(fake, "k", ticket -> Mono.just(7).doFirst(lose));
+        var result = withTicket(fake, "k", _ -> Mono.just(7).doFirst(lose));
         assertThatThrownBy(() -> result.block(PATIENCE))
                 .cause()
                 .hasFieldOrPropertyWithValue("kind", TicketingException.Kind.LOST);

@@ -88,7 +88,7 @@ class SpringShutdownTest {
         runner.run(context -> {
             var registry = context.getBean(TicketingLockRegistry.class);
             var initiator = new LockRegistryLeaderInitiator(registry, candidate);
-            initiator.setApplicationEventPublisher(event -> {});
+            initiator.setApplicationEventPublisher(_ -> {});
             initiator.start();
             leads.await();
             initiator.stop();

@@ -76,7 +76,7 @@ final class MinimumHold {
             }
             client.pingAsync().join();
             return true;
-        } catch (CompletionException e) {
+        } catch (CompletionException _) {
             return false;
         }
     }
@@ -85,7 +85,7 @@ final class MinimumHold {
     private OptionalLong countWaiters(String key) {
         try {
             return OptionalLong.of(client.inspectAsync(key).join().waiterCount());
-        } catch (UnsupportedOperationException e) {
+        } catch (UnsupportedOperationException _) {
             return OptionalLong.empty();
         } catch (CompletionException e) {
             if (e.getCause() instanceof TicketingException failure

@@ -17,7 +17,7 @@ final class Boot3HealthIndicator extends AbstractHealthIndicator {
         try {
             HealthCheck.problem(client)
                     .ifPresentOrElse(why -> health.down().withDetail("error", why), health::up);
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
             health.unknown();
         }

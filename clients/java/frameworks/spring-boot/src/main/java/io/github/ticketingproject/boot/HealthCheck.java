@@ -22,7 +22,7 @@ final class HealthCheck {
             return Optional.empty();
         } catch (TicketingException e) {
             return Optional.of(e.getMessage());
-        } catch (UnsupportedOperationException e) {
+        } catch (UnsupportedOperationException _) {
             return Optional.empty(); // The application's own client has no inspect.
         }
     }

@@ -22,7 +22,7 @@ public final class TicketingHealthIndicator extends AbstractHealthIndicator {
         try {
             HealthCheck.problem(client)
                     .ifPresentOrElse(why -> health.down().withDetail("error", why), health::up);
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
             health.unknown();
         }

@@ -135,7 +135,7 @@ public class BasicTicketingLock implements Lock {
             while (true) {
                 try {
                     return enter(wait, ttl);
-                } catch (InterruptedException e) {
+                } catch (InterruptedException _) {
                     isInterrupted = true;
                 }
             }

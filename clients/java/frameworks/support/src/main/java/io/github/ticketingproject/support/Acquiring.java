@@ -86,7 +86,7 @@ public final class Acquiring {
         CompletableFuture<Ticket> granted;
         try {
             granted = client.acquireAsync(key, options);
-        } catch (TicketingException invalidKey) { // Any other error arrives in the future.
+        } catch (TicketingException _) { // Any other error arrives in the future.
             key = hashed(name);
             granted = client.acquireAsync(key, options);
         }
@@ -110,7 +110,7 @@ public final class Acquiring {
     public <T> T answer(CompletableFuture<T> request) throws InterruptedException {
         try {
             return request.get(leftNs(), TimeUnit.NANOSECONDS);
-        } catch (TimeoutException e) {
+        } catch (TimeoutException _) {
             if (leftNs() > 0) {
                 return answer(request);
             }
@@ -178,7 +178,7 @@ public final class Acquiring {
         try {
             granted.get(Math.min(PING_INTERVAL_NS, leftNs()), TimeUnit.NANOSECONDS);
             return true;
-        } catch (ExecutionException | TimeoutException e) {
+        } catch (ExecutionException | TimeoutException _) {
             return granted.isDone();
         }
     }
@@ -187,7 +187,7 @@ public final class Acquiring {
         Inspection seen;
         try {
             seen = answer(client.inspectAsync(key));
-        } catch (UnsupportedOperationException e) {
+        } catch (UnsupportedOperationException _) {
             seen = client.inspect(key); // A program's own client may have only this form.
         } catch (TicketingException e) {
             if (e.kind() != Kind.INVALID_ARGUMENT) {

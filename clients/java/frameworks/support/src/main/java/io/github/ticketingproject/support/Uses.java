@@ -72,7 +72,7 @@ public final class Uses {
                     return;
                 }
             }
-        } catch (InterruptedException e) {
+        } catch (InterruptedException _) {
             Thread.currentThread().interrupt();
         }
     }
