@@ -29,7 +29,7 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
     let mut used = with_data(&states);
     let state = states
         .first()
-        .filter(|_| !used.is_empty() || !is_inherited());
+        .filter(|_| !used.is_empty() || !is_inherited() || has_temporary_home());
     if used.is_empty() {
         // Even a service looks here, because it may have had a wrapper as its main process.
         let places = own_places.iter().flatten();
@@ -101,6 +101,12 @@ pub fn is_lasting(address: &Address) -> bool {
 fn is_inherited() -> bool {
     std::env::var_os("SYSTEMD_EXEC_PID")
         .is_some_and(|pid| !pid.is_empty() && pid != *std::process::id().to_string())
+}
+
+/// Whether systemd empties the home folder whenever a service with `PrivateTmp=` stops.
+fn has_temporary_home() -> bool {
+    let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
+    home == Path::new("/tmp") || home == Path::new("/var/tmp")
 }
 
 /// Whether a new directory would be lost at a reboot, or whenever its service stops.
