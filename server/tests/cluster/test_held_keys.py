@@ -120,3 +120,19 @@ def test_a_heavy_table_takes_resent_requests(node_kind: Program) -> None:
     host.feed(peered, share(1, b"a") + wait_for(2, b"a", b"b"))
     assert replies(network, peered) == [("granted", 1)]
     assert host.node.table.counts().attached == 1
+
+
+def test_waiting_sets_leave_a_quarter_of_the_weight_to_others(node_kind: Program) -> None:
+    network = founded(node_kind, 3, Limits(weight=12))
+    host = network.leader()
+    peered, _ = host.welcome(client=1, version=5)
+    host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=600_000, key=b"a")
+    waiting = b"".join(wait_for(number, b"a", b"b") for number in range(2, 6))
+    host.feed(peered, waiting)
+    assert replies(network, peered) == [("granted", 1)]
+    host.feed(peered, wait_for(6, b"a", b"c"))
+    assert replies(network, peered) == [("overloaded", 6)]
+    peered, _ = host.welcome(client=1, connection=2, version=5)
+    host.feed(peered, waiting + wait_for(7, b"d", b"e"))
+    assert replies(network, peered) == [("granted", 7)]
+    assert host.node.table.counts().attached == 4

@@ -8,8 +8,34 @@ use crate::table::Table;
 pub const WAITING_SET_WEIGHT: u64 = 20;
 /// The weight of a shared ticket, which may have a key of its own.
 pub const SHARED_TICKET_WEIGHT: u64 = 2;
+/// The part of the weight that waiting sets may have, so that free keys can still be granted.
+pub const SETS_PERCENT: u64 = 75;
+
+/// How much more the memory has room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Load {
+    Light,
+    /// There is no room for further waiting sets.
+    Crowded,
+    /// There is no room for further keys either.
+    Heavy,
+}
 
 impl Table {
+    /// Return the load of this table, if it may weigh `weight_max`.
+    pub fn load(&self, weight_max: u64) -> Load {
+        let weight = self.weight();
+        // This includes the extra weight of shared tickets, which alone is never enough.
+        let of_sets = weight - self.held_keys as u64;
+        if weight > weight_max {
+            Load::Heavy
+        } else if of_sets > weight_max * SETS_PERCENT / 100 {
+            Load::Crowded
+        } else {
+            Load::Light
+        }
+    }
+
     /// Return how many exclusive keys would need as much memory as the tickets and the waiting
     /// sets.
     pub fn weight(&self) -> u64 {

@@ -5,6 +5,7 @@ A leader refuses them before it logs them, so its peers' tables never depend on 
 
 from __future__ import annotations
 
+from ticketing_server.dispatcher.load import Load
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table.interface import Table
@@ -18,18 +19,20 @@ OP_NAMES = {
 }
 
 
-def adds_too_much(table: Table, link: Link, command: Command, *, is_too_heavy: bool) -> bool:
-    """Return whether to refuse a request while the table is too heavy, or else has too many keys.
-
-    A resent request adds nothing, so it always passes.
-    """
+def adds_too_much(
+    table: Table, link: Link, command: Command, load: Load, has_too_many_keys: bool
+) -> bool:
+    """Return whether to refuse a request. A resent request adds nothing, so it always passes."""
     op, request_id, _, tail = command
-    if not (op == wire.ACQUIRE_SET or (is_too_heavy and op in OP_NAMES)):
+    if not (op == wire.ACQUIRE_SET or (load is Load.HEAVY and op in OP_NAMES)):
         return False
     keys = keys_named(op, tail)
     # The reply must not reveal whether another team's key is in use.
     if is_outside(keys, link.prefix):
         return False
-    if is_too_heavy and op != wire.ACQUIRE:
+    are_new = [table.key(key) is None for key in keys]
+    if op == wire.ACQUIRE:
+        return any(are_new)
+    if load is Load.HEAVY or (load is Load.CROWDED and not all(are_new)):
         return not table.knows_request(link.client, request_id, keys[0])
-    return any(table.key(key) is None for key in keys)
+    return has_too_many_keys and any(are_new)

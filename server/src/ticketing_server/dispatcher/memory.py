@@ -11,6 +11,7 @@ from dataclasses import replace
 from ticketing_server.dispatcher.base import PART_BYTES, BaseDispatcher
 from ticketing_server.dispatcher.connections import Connection
 from ticketing_server.dispatcher.interface import Output
+from ticketing_server.dispatcher.load import Load, load_of
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.auth import NamedSecret
@@ -54,7 +55,7 @@ class MemoryDispatcher(BaseDispatcher):
         self.table = table_type(first_token)
         self._inbox = self.table.inbox()
         self.late = self._inbox.late
-        self._is_too_heavy = False
+        self._load = Load.LIGHT
 
     # Called by the driver
 
@@ -74,7 +75,7 @@ class MemoryDispatcher(BaseDispatcher):
         """See `Dispatcher.configure`."""
         super().configure(limits, secrets, now_ns)
         self.table.configure(limits, now_ns)
-        self._is_too_heavy = False
+        self._load = Load.LIGHT
 
     def part_bytes(self, connection: int) -> int:
         """See `Dispatcher.part_bytes`."""
@@ -98,24 +99,24 @@ class MemoryDispatcher(BaseDispatcher):
                 self._close_refused(number, frame)
             more, wake_at, has_reports = self._inbox.turn(now_ns)
             replies += more
-        weight = self._limits.weight
-        if weight is not None and (self.table.weight > weight) != self._is_too_heavy:
-            self._is_too_heavy = not self._is_too_heavy
+        if self._limits.weight is not None:
             self._limit_weight(now_ns)
         wake_at = min(wake_at, timers.earliest_ns)
         return self._outputs(replies), None if wake_at == NEVER else wake_at
 
     def _limit_weight(self, now_ns: int) -> None:
-        """Under a cap on memory, let the table grow no further while it is too heavy."""
+        """Under a cap on memory, admit only what the table's load has room for."""
         limits = self._limits
-        if self._is_too_heavy:
+        load = load_of(self.table, limits)
+        if load is self._load:
+            return
+        self._load = load
+        if load is not Load.LIGHT:
             counts = self.table.counts()
             waiters = counts.attached + counts.held_back + counts.detached
-            limits = replace(
-                limits,
-                held_keys=min(limits.held_keys, counts.held_keys),
-                waiters=min(limits.waiters, waiters),
-            )
+            limits = replace(limits, waiters=min(limits.waiters, waiters))
+        if load is Load.HEAVY:
+            limits = replace(limits, held_keys=min(limits.held_keys, self.table.held_keys))
         self.table.configure(limits, now_ns)
 
     # Connections

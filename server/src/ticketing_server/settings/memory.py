@@ -14,6 +14,7 @@ from importlib.util import find_spec
 from typing import Any, NamedTuple
 
 from ticketing_server.cluster.values import SnapshotPolicy
+from ticketing_server.dispatcher.load import SETS_PERCENT
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.settings import memory_caps
 from ticketing_server.settings.memory_caps import Cap
@@ -221,10 +222,10 @@ def _within_cap(given: Given, settings: Settings, cap: Cap) -> Settings:
 
 
 def _weight_of_set_limits(given: Given, limits: Limits) -> int:
-    """Return the most that the table can weigh within the limits that the user has set."""
+    """Return the weight that admits as much as the limits that the user has set."""
     weights = {
         "max-held-keys": SHARED_TICKET_WEIGHT * limits.held_keys,
-        "max-waiters": WAITING_SET_WEIGHT * limits.waiters,
+        "max-waiters": WAITING_SET_WEIGHT * limits.waiters * 100 // SETS_PERCENT,
     }
     return sum(weight for name, weight in weights.items() if given.source(name) != "default")
 

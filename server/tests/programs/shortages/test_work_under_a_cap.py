@@ -124,11 +124,18 @@ def test_a_leak_is_refused_in_memory_mode(program: list[str], leak: Leak) -> Non
         assert answer(server, key(0)) == c.REPLY_TIMED_OUT
 
 
-@only_ticketingd("With the compiled table, the Python server admits more pairs than it may weigh.")
-def test_a_backlog_of_pairs_leaves_room_for_other_keys(program: list[str], tmp_path: Path) -> None:
-    with durable(with_admin_cap(program), tmp_path / "data", **ADMIN, **KEEPS_WAITERS) as server:
-        wait_for_pairs(server)
+@pytest.mark.parametrize("leak", [wait_for_pairs, sets_of_new_keys])
+@pytest.mark.parametrize("is_on_disk", [True, False])
+def test_a_backlog_of_sets_leaves_room_for_other_keys(
+    program: list[str], leak: Leak, is_on_disk: bool, tmp_path: Path
+) -> None:
+    settings = {"data_dir": str(tmp_path / "data") if is_on_disk else "off", **KEEPS_WAITERS}
+    with Server(with_admin_cap(program), **settings, **ADMIN) as server:
+        leak(server)
         assert answer(server, b"free") == c.REPLY_GRANTED
+        with flooder(server) as client:
+            pair = acquire(next(REQUEST_IDS), b"from", b"to")
+            assert list(client.execute([pair])) == [c.REPLY_GRANTED]
 
 
 @EACH_LEAK

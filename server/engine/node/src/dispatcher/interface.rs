@@ -2,6 +2,7 @@
 
 use ticketing_table::constants_gen::*;
 use ticketing_table::table::Table;
+use ticketing_table::weight::Load;
 
 use super::{Connection, Dispatcher, Totals};
 
@@ -50,8 +51,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    pub fn is_too_heavy(&self, table: &Table) -> bool {
-        self.weight.is_some_and(|weight| table.weight() > weight)
+    pub fn load_of(&self, table: &Table) -> Load {
+        self.weight.map_or(Load::Light, |weight| table.load(weight))
     }
 
     pub fn of_table(&self) -> ticketing_table::table::Limits {

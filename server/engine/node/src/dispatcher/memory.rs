@@ -5,6 +5,7 @@ use std::mem::take;
 use ticketing_table::batch::{self, Batch};
 use ticketing_table::patterns::KeyPatterns;
 use ticketing_table::table::Table;
+use ticketing_table::weight::Load;
 
 use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
 use crate::frames::{self, Authority, Refusal};
@@ -144,14 +145,17 @@ impl<S> MemoryDispatcher<S> {
         self.mode.table.wake_at().min(self.next_timer_ns())
     }
 
-    /// Under a cap on memory, let the table grow no further while it is too heavy.
+    /// Under a cap on memory, admit only what the table's load has room for.
     fn limit_weight(&mut self) {
         if self.limits.weight.is_some() {
             let table = &mut self.mode.table;
             let mut limits = self.limits;
-            if limits.is_too_heavy(table) {
-                limits.held_keys = limits.held_keys.min(table.held_keys as u64);
+            let load = limits.load_of(table);
+            if load != Load::Light {
                 limits.waiters = limits.waiters.min(table.waiters.len() as u64);
+            }
+            if load == Load::Heavy {
+                limits.held_keys = limits.held_keys.min(table.held_keys as u64);
             }
             table.limits = limits.of_table();
         }

@@ -3,6 +3,7 @@
 
 use ticketing_table::counts::{Answer, Op};
 use ticketing_table::slab::NONE;
+use ticketing_table::weight::Load;
 use ticketing_table::wire::{self, Command};
 
 use super::{client_of, Serving};
@@ -32,8 +33,8 @@ impl<S> Dispatcher<S, Serving> {
             self.mode.check_held_keys();
         }
         let has_too_many_keys = self.mode.has_too_many_keys;
-        let is_too_heavy = self.limits.is_too_heavy(self.table()) && self.mode.has_current_table();
-        if !has_too_many_keys && !is_too_heavy {
+        let load = self.limits.load_of(self.table());
+        if !has_too_many_keys && (load == Load::Light || !self.mode.has_current_table()) {
             return;
         }
         let connection = &mut self.connections[handle];
@@ -46,15 +47,17 @@ impl<S> Dispatcher<S, Serving> {
         let refused = run.take_refused(|command: &Command, body: &[u8]| {
             let keys = || command.keys(body);
             let adds_key = || keys().any(|key| table.keys.find(key) == NONE);
+            let would_wait = || keys().any(|key| table.keys.find(key) != NONE);
             let is_resent = || {
                 keys()
                     .next()
                     .is_some_and(|key| table.knows_request(client, command.request_id, key))
             };
-            let adds_too_much = match command.op {
-                wire::ACQUIRE if is_too_heavy => adds_key(),
-                wire::ACQUIRE_SET | wire::ACQUIRE_LIMITED if is_too_heavy => !is_resent(),
-                wire::ACQUIRE_SET => adds_key(),
+            let adds_too_much = match (command.op, load) {
+                (wire::ACQUIRE, Load::Heavy) => adds_key(),
+                (wire::ACQUIRE_SET | wire::ACQUIRE_LIMITED, Load::Heavy) => !is_resent(),
+                (wire::ACQUIRE_SET, Load::Crowded) if would_wait() => !is_resent(),
+                (wire::ACQUIRE_SET, _) => has_too_many_keys && adds_key(),
                 _ => false,
             };
             // The reply must not reveal whether another team's key is in use.
@@ -75,8 +78,11 @@ impl<S> Dispatcher<S, Serving> {
             );
         }
         if !refused.is_empty() {
-            let limit = table.limits.held_keys();
-            self.log_limit("held_keys", limit, now);
+            let (resource, limit) = match load {
+                Load::Crowded => ("waiters", table.limits.waiters()),
+                _ => ("held_keys", table.limits.held_keys()),
+            };
+            self.log_limit(resource, limit, now);
         }
     }
 }

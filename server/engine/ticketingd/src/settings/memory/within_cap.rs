@@ -3,7 +3,7 @@
 //! cap lowers two limits" in docs/internals/reasons.md.
 
 use ticketing_node::dispatcher::Limits;
-use ticketing_table::weight::{SHARED_TICKET_WEIGHT, WAITING_SET_WEIGHT};
+use ticketing_table::weight::{SETS_PERCENT, SHARED_TICKET_WEIGHT, WAITING_SET_WEIGHT};
 
 use super::{rounded_down, Budget};
 use crate::settings::sources::Given;
@@ -58,9 +58,9 @@ pub fn lower(given: &Given, limits: &mut Limits, cap: (u64, &str), is_on_disk: b
     }
 }
 
-/// Return the most that the table can weigh within the limits that the user has set.
+/// Return the weight that admits as much as the limits that the user has set.
 fn weight_of_set_limits(given: &Given, limits: &Limits) -> u64 {
     let if_set = |name, weight| if given.has(name) { weight } else { 0 };
     if_set("max-held-keys", SHARED_TICKET_WEIGHT * limits.held_keys)
-        + if_set("max-waiters", WAITING_SET_WEIGHT * limits.waiters)
+        + if_set("max-waiters", WAITING_SET_WEIGHT * limits.waiters) * 100 / SETS_PERCENT
 }
