@@ -1,7 +1,5 @@
 """Tests what a leader refuses outside its table, to stay within `--max-memory` or its cap."""
 
-from __future__ import annotations
-
 import pytest
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits

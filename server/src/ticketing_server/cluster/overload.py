@@ -3,8 +3,6 @@
 A leader refuses them before it logs them, so its peers' tables never depend on its memory.
 """
 
-from __future__ import annotations
-
 from ticketing_server.dispatcher.load import Load
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.wire import Command

@@ -3,8 +3,6 @@
 See `interface.Dispatcher` for how a driver uses it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

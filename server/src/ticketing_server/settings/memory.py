@@ -6,8 +6,6 @@ memory cap lowers two limits" in docs/internals/reasons.md.
 The costs are those of `bench/soak/memory_costs.py`, with a margin for growing hash tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from importlib.util import find_spec

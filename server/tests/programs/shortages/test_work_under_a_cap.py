@@ -1,7 +1,5 @@
 """Tests that a server that a leak has filled survives its ordinary work under `ulimit -d`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress
