@@ -9,9 +9,7 @@ from java_apps import QUICK_JVM, build
 from pair import toolchain
 from ticks import Schedule, check_ticks
 
-PAGES_JOB = (
-    'System.out.println("report with token " + TicketingLockProvider.currentTicket().token());'
-)
+PAGES_JOB = 'IO.println("report with token " + TicketingLockProvider.currentTicket().token());'
 RECORDED_JOB = """
 try (var log = new java.io.FileOutputStream(System.getenv("JOB_LOG"), true)) {
     long pid = ProcessHandle.current().pid();

@@ -10,7 +10,7 @@ public class Main {
     public static void main(String[] arguments) throws InterruptedException {
         try (var context = SpringApplication.run(Main.class, arguments);
                 Ticket ticket = context.getBean(TicketingClient.class).acquire("orders/42")) {
-            System.out.println("I hold " + ticket.key() + " with token " + ticket.token());
+            IO.println("I hold " + ticket.key() + " with token " + ticket.token());
         }
     }
 }
