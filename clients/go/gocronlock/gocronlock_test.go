@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
@@ -268,13 +269,11 @@ func TestJobsThatAreDueTogetherAllFindTheirLeader(t *testing.T) {
 	first, second := NewElector(newClient(t, url), "app", Options{}), NewElector(newClient(t, url), "app", Options{Logger: quiet})
 	var jobs sync.WaitGroup
 	for range 20 {
-		jobs.Add(1)
-		go func() {
-			defer jobs.Done()
+		jobs.Go(func() {
 			if err := first.IsLeader(ctx); err != nil {
 				t.Error(err)
 			}
-		}()
+		})
 	}
 	jobs.Wait()
 	expect(t, second.IsLeader(ctx), ticketing.ErrHeld)
@@ -285,22 +284,24 @@ func TestJobsThatAreDueTogetherAllFindTheirLeader(t *testing.T) {
 }
 
 func TestALeaderIsElectedAgainAndLeavesAfterItsJob(t *testing.T) {
-	client, lose := ticketing.FakeClient()
-	leader, other, ctx := NewElector(client, "app", Options{}), NewElector(client, "app", Options{}), t.Context()
-	expect(t, leader.IsLeader(ctx), nil)
-	lose("app")
-	expect(t, leader.IsLeader(ctx), nil)
-	err := leader.WithTicket(ctx, func(inner context.Context, ticket *ticketing.Ticket) error {
-		briefly, cancel := context.WithTimeout(ctx, unit/20)
-		defer cancel()
-		expect(t, leader.Close(briefly), context.DeadlineExceeded)
-		eventually(t, "the job is told to stop", func() bool { return inner.Err() != nil })
-		expect(t, other.IsLeader(ctx), ticketing.ErrHeld)
-		if ticket.Token() != firstFakeToken+1 {
-			t.Errorf("Token() = %d, want the second one", ticket.Token())
-		}
-		return nil
+	synctest.Test(t, func(t *testing.T) {
+		client, lose := ticketing.FakeClient()
+		leader, other, ctx := NewElector(client, "app", Options{}), NewElector(client, "app", Options{}), t.Context()
+		expect(t, leader.IsLeader(ctx), nil)
+		lose("app")
+		expect(t, leader.IsLeader(ctx), nil)
+		err := leader.WithTicket(ctx, func(inner context.Context, ticket *ticketing.Ticket) error {
+			briefly, cancel := context.WithTimeout(ctx, unit/20)
+			defer cancel()
+			expect(t, leader.Close(briefly), context.DeadlineExceeded)
+			eventually(t, "the job is told to stop", func() bool { return inner.Err() != nil })
+			expect(t, other.IsLeader(ctx), ticketing.ErrHeld)
+			if ticket.Token() != firstFakeToken+1 {
+				t.Errorf("Token() = %d, want the second one", ticket.Token())
+			}
+			return nil
+		})
+		expect(t, err, nil)
+		eventually(t, "the other instance leads", func() bool { return other.IsLeader(ctx) == nil })
 	})
-	expect(t, err, nil)
-	eventually(t, "the other instance leads", func() bool { return other.IsLeader(ctx) == nil })
 }

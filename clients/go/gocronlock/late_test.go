@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
@@ -39,36 +40,35 @@ func TestALateTickIsSkippedAndLeavesTheKeyFree(t *testing.T) {
 		want             error
 	}{
 		"locker, on time":  {},
-		"locker, late":     {pause: 3 * unit, want: ErrUnavailable},
+		"locker, late":     {pause: 3 * time.Second, want: ErrUnavailable},
 		"elector, on time": {isElector: true},
-		"elector, late":    {isElector: true, pause: 3 * unit, want: ErrUnavailable},
-		"leader, late":     {isElector: true, leads: true, pause: 3 * unit},
+		"elector, late":    {isElector: true, pause: 3 * time.Second, want: ErrUnavailable},
+		"leader, late":     {isElector: true, leads: true, pause: 3 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			client, _ := ticketing.FakeClient()
-			options := Options{Logger: quiet}
-			p := paused{c.pause, NewLocker(client, 4*unit, options), NewElectorWithHold(client, "job", 4*unit, options), make(chan error, 1)}
-			with := gocron.WithDistributedLocker(p)
-			if c.isElector {
-				with = gocron.WithDistributedElector(p)
-			}
-			if c.leads {
-				expect(t, p.elector.IsLeader(t.Context()), nil)
-			}
-			scheduler, err := gocron.NewScheduler(with, gocron.WithStopTimeout(60*unit))
-			expect(t, err, nil)
-			defer scheduler.Shutdown()
-			p.locker.SkipLateTicks(scheduler)
-			p.elector.SkipLateTicks(scheduler)
-			_, err = scheduler.NewJob(gocron.DurationJob(time.Hour), gocron.NewTask(func() {}), gocron.WithName("job"),
-				gocron.WithStartAt(gocron.WithStartDateTime(time.Now().Add(unit))))
-			expect(t, err, nil)
-			scheduler.Start()
-			expect(t, receive(t, p.answers), c.want)
-			if _, err := client.TryAcquire(t.Context(), "job"); errors.Is(err, ticketing.ErrHeld) != (c.want == nil) {
-				t.Fatalf("TryAcquire after the tick: got error %v, want held = %t", err, c.want == nil)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(time.Minute) // The hold must end before the bubble does.
+				client, _ := ticketing.FakeClient()
+				options := Options{Logger: quiet}
+				p := paused{c.pause, NewLocker(client, 4*time.Second, options), NewElectorWithHold(client, "job", 4*time.Second, options), make(chan error, 1)}
+				with := gocron.WithDistributedLocker(p)
+				if c.isElector {
+					with = gocron.WithDistributedElector(p)
+				}
+				if c.leads {
+					expect(t, p.elector.IsLeader(t.Context()), nil)
+				}
+				scheduler := newScheduler(t, with)
+				p.locker.SkipLateTicks(scheduler)
+				p.elector.SkipLateTicks(scheduler)
+				_, err := scheduler.NewJob(gocron.DurationJob(time.Hour), gocron.NewTask(func() {}), gocron.WithName("job"),
+					gocron.WithStartAt(gocron.WithStartDateTime(time.Now().Add(time.Second))))
+				expect(t, err, nil)
+				expect(t, receive(t, p.answers), c.want)
+				if _, err := client.TryAcquire(t.Context(), "job"); errors.Is(err, ticketing.ErrHeld) != (c.want == nil) {
+					t.Fatalf("TryAcquire after the tick: got error %v, want held = %t", err, c.want == nil)
+				}
+			})
 		})
 	}
 }
