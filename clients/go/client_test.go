@@ -167,8 +167,7 @@ func TestALossReachesDoneErrAndContexts(t *testing.T) {
 	receive(t, ticket.Done())
 	receive(t, inner.Done())
 	expect(t, context.Cause(inner), ErrLost)
-	var lost *Error
-	if !errors.As(ticket.Err(), &lost) || lost.Reason != LostNotHeld {
+	if lost, ok := errors.AsType[*Error](ticket.Err()); !ok || lost.Reason != LostNotHeld {
 		t.Fatalf("Err() = %v, want a loss with reason not_held", ticket.Err())
 	}
 	late, stop := ticket.Context(ctx)

@@ -73,7 +73,7 @@ func TestARefusedCallLeavesTheConnectionOpen(t *testing.T) {
 
 func TestAForbiddenRenewalIsLoggedOnce(t *testing.T) {
 	r := readyRig(t)
-	req, _ := r.acquire(acquireOptions{lease: ptr(uint32(3000))}, "k")
+	req, _ := r.acquire(acquireOptions{lease: new(uint32(3000))}, "k")
 	r.sent()
 	r.granted(req.id, 7, 0)
 	r.logs = nil

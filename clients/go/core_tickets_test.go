@@ -130,7 +130,7 @@ func TestExtendsAreSentOneAtATimeAndNeverShortenTheLease(t *testing.T) {
 // REQ-LOST-RETRY: a failed extend request is retried a second later.
 func TestFailedRenewalIsRepeated(t *testing.T) {
 	r := readyRig(t)
-	req, c := r.acquire(acquireOptions{lease: ptr(uint32(3000))}, "k")
+	req, c := r.acquire(acquireOptions{lease: new(uint32(3000))}, "k")
 	r.sent()
 	r.granted(req.id, 3, 0)
 	r.succeeded(c)
@@ -142,8 +142,6 @@ func TestFailedRenewalIsRepeated(t *testing.T) {
 	r.pass(time.Millisecond)
 	r.expectSent("extend key=k lease_ms=3000 request_id=3 token=3")
 }
-
-func ptr[T any](value T) *T { return &value }
 
 // REQ-BOUND-RELEASE REQ-SCOPE-IDEMPOTENT: releasing a ticket is idempotent. If the server does not
 // reply, the call times out at the end of the lease or after one second, whichever is later.
@@ -450,7 +448,7 @@ func TestConfirmationIsRetriedUntilCancelCloseOrTimeout(t *testing.T) {
 
 // REQ-DEFAULT-FIXED
 func TestALeaseIsRenewedUnlessAutoExtendIsOff(t *testing.T) {
-	on, off := ptr(true), ptr(false)
+	on, off := new(true), new(false)
 	for name, c := range map[string]struct {
 		ofClient, ofCall *bool
 		isRenewed        bool
@@ -461,7 +459,7 @@ func TestALeaseIsRenewedUnlessAutoExtendIsOff(t *testing.T) {
 		"off in the client, on for call": {off, on, true},
 	} {
 		r := readyRig(t, func(s *coreSettings) { s.defaults.autoExtend = c.ofClient })
-		options := acquireOptions{lease: ptr(uint32(3000)), autoExtend: c.ofCall}
+		options := acquireOptions{lease: new(uint32(3000)), autoExtend: c.ofCall}
 		r.acquire(options, "a")
 		_, err := r.core.adopt("8:b", options, newCall(), r.now)
 		must(t, err)

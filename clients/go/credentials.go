@@ -54,7 +54,7 @@ func (c *credentials) current(log *logQueue) (secret string, config *tls.Config)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	report := func(what string, isFailing *bool, err error) {
-		if fault := (*Error)(nil); errors.As(err, &fault) && !*isFailing {
+		if fault, ok := errors.AsType[*Error](err); ok && !*isFailing {
 			log.write(slog.LevelWarn, fault.text+"; the client keeps the "+what+" that it read last")
 		}
 		*isFailing = err != nil

@@ -83,8 +83,7 @@ func newDriver(settings *coreSettings, t transport, logger *slog.Logger, onEvent
 	if onEvent != nil {
 		d.hook = newEventHook(onEvent, d.log)
 	}
-	d.groups.Add(1)
-	go d.runTimer()
+	d.groups.Go(d.runTimer)
 	return d
 }
 
@@ -212,7 +211,6 @@ func (d *driver) deliverEffect(e effect) {
 // Deadline handling.
 
 func (d *driver) runTimer() {
-	defer d.groups.Done()
 	timer := time.NewTimer(longestSleep)
 	defer timer.Stop()
 	for {
@@ -252,16 +250,14 @@ func (d *driver) catchUpBeforeTimeout(nowNs int64) {
 	state := l.state
 	c.caughtUp = state
 	l.timeOutAt(nowNs + int64(catchUpMax))
-	d.groups.Add(1)
-	go func() { // The timer goroutine must stay free to end leases on time.
-		defer d.groups.Done()
+	d.groups.Go(func() { // The timer goroutine must stay free to end leases on time.
 		d.letOthersRun()
 		d.do(func(_ *core, nowNs int64) {
 			if d.conn == c && l.state == state {
 				l.timeOutAt(nowNs)
 			}
 		})
-	}()
+	})
 }
 
 // letOthersRun queues behind all runnable goroutines, once for each step that a connection attempt
@@ -283,8 +279,7 @@ func (d *driver) connect(to connectTo) {
 	} else {
 		d.conn = c
 	}
-	d.groups.Add(1)
-	go d.run(c, to.place)
+	d.groups.Go(func() { d.run(c, to.place) })
 }
 
 // lookUp starts a look-up, which only the end of the client cancels. Its goroutine is not in groups,
@@ -324,7 +319,6 @@ func (d *driver) closeConnection(c *connection) {
 }
 
 func (d *driver) run(c *connection, to place) {
-	defer d.groups.Done()
 	secret, config := d.transport.credentials.current(d.log)
 	s, err := openStream(c.ctx, to, config)
 	if err != nil {
@@ -336,8 +330,7 @@ func (d *driver) run(c *connection, to place) {
 		c.stream, c.wroteNs = s, nowNs
 		if wanted = d.conn == c || d.scout == c; wanted {
 			core.link.secret = secret
-			d.groups.Add(1)
-			go d.write(c)
+			d.groups.Go(func() { d.write(c) })
 		}
 	})
 	if !wanted {
@@ -372,7 +365,6 @@ func (d *driver) read(c *connection) {
 // write sends queued frames in batches. It leaves the reader goroutine to report any failure, so
 // that the server's last message can be read first.
 func (d *driver) write(c *connection) {
-	defer d.groups.Done()
 	var output []byte
 	for {
 		select {

@@ -52,7 +52,7 @@ func readSettingFile(purpose, path string, bytesMax int64) ([]byte, error) {
 
 func unusable(purpose, path string, cause error) *Error {
 	why := cause
-	if withPath := (*fs.PathError)(nil); errors.As(cause, &withPath) {
+	if withPath, ok := errors.AsType[*fs.PathError](cause); ok {
 		why = withPath.Err
 	}
 	hint := ""

@@ -92,7 +92,7 @@ const (
 )
 
 // Error is the type of all errors that the client returns, except context errors. To identify an
-// error, use errors.Is with a sentinel, or use errors.As and check Kind. Do not rely on the
+// error, use errors.Is with a sentinel, or use errors.AsType and check Kind. Do not rely on the
 // message. An Error is immutable.
 type Error struct {
 	// Kind is the error category.

@@ -275,7 +275,7 @@ func (r *rig) hold(key string, leaseMs uint32, token uint64) *heldTicket {
 }
 
 func fixed(leaseMs uint32) acquireOptions {
-	return acquireOptions{lease: &leaseMs, autoExtend: ptr(false)}
+	return acquireOptions{lease: &leaseMs, autoExtend: new(false)}
 }
 
 func waiting(leaseMs, waitMs uint32) acquireOptions {

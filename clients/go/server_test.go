@@ -128,7 +128,7 @@ func (s *testServer) start() {
 		text, err := os.ReadFile(readyFile)
 		if err == nil && strings.Contains(string(text), "pid=") {
 			s.ready = map[string]string{}
-			for _, line := range strings.Split(strings.TrimSpace(string(text)), "\n") {
+			for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
 				name, value, _ := strings.Cut(line, "=")
 				s.ready[name] = value
 			}

@@ -15,11 +15,7 @@ import (
 func runConcurrently(count int, run func(at int)) {
 	var group sync.WaitGroup
 	for at := range count {
-		group.Add(1)
-		go func() {
-			defer group.Done()
-			run(at)
-		}()
+		group.Go(func() { run(at) })
 	}
 	group.Wait()
 }

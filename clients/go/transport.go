@@ -98,12 +98,10 @@ func describeNetError(err error) string {
 
 // howToTrust suggests a fix for a rejected certificate, if a client option can solve the problem.
 func howToTrust(err error) string {
-	var otherName x509.HostnameError
-	var unknown x509.UnknownAuthorityError
-	switch {
-	case errors.As(err, &otherName):
+	if _, ok := errors.AsType[x509.HostnameError](err); ok {
 		return " (use a name from the certificate in the URL, or give one in option TLS)"
-	case errors.As(err, &unknown):
+	}
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return " (set its authority in option TLS)"
 	}
 	return ""

@@ -71,13 +71,11 @@ func main() {
 	tickets := make([]*ticketing.Ticket, *size)
 	var starting sync.WaitGroup
 	for first := range startedAtOnce {
-		starting.Add(1)
-		go func() {
-			defer starting.Done()
+		starting.Go(func() {
 			for number := first; number < *size; number += startedAtOnce {
 				tickets[number] = clients.hold(fmt.Sprint("herd/", number), watch(&isKilled, outcomes))
 			}
-		}()
+		})
 	}
 	starting.Wait()
 	defer startProfile(*profile)()

@@ -214,7 +214,7 @@ func parse(line string) (number, verb string, f fields) {
 	for _, word := range words[2:] {
 		name, value, _ := strings.Cut(word, "=")
 		items := []any{}
-		for _, text := range strings.Split(value, ",") {
+		for text := range strings.SplitSeq(value, ",") {
 			if value != "" {
 				items = append(items, parseItem(text))
 			}
@@ -276,11 +276,11 @@ func main() {
 			break
 		}
 		number, result := a.answerLine(line)
-		text := number + " " + result.status
+		words := []string{number, result.status}
 		for _, f := range result.fields {
-			text += " " + f.name + "=" + show(f.value)
+			words = append(words, f.name+"="+show(f.value))
 		}
-		os.Stdout.WriteString(text + "\n")
+		os.Stdout.WriteString(strings.Join(words, " ") + "\n")
 	}
 	a.reset(2 * time.Second)
 }

@@ -21,7 +21,7 @@ func TestSecretFilesMatchTheSharedVectors(t *testing.T) {
 		t.Fatal(err)
 	}
 	cases := 0
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if line == "" || line[0] == '#' {
 			continue
 		}

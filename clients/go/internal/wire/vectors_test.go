@@ -30,7 +30,7 @@ func stanzas(t testing.TB, name string) []stanza {
 	var found []stanza
 	for _, part := range strings.Split(string(text), "\n\n")[1:] {
 		s := stanza{}
-		for _, line := range strings.Split(strings.Trim(part, "\n"), "\n") {
+		for line := range strings.SplitSeq(strings.Trim(part, "\n"), "\n") {
 			key, value, _ := strings.Cut(line, ":")
 			s[key] = strings.TrimPrefix(value, " ")
 		}
@@ -60,7 +60,7 @@ func (s stanza) fields(t testing.TB) map[string]any {
 		case slices.Contains(notFields, key):
 		case key == "keys":
 			keys := [][]byte{}
-			for _, part := range strings.Split(text, ",") {
+			for part := range strings.SplitSeq(text, ",") {
 				keys = append(keys, unhex(t, part))
 			}
 			fields[key] = keys
@@ -151,12 +151,11 @@ func checkValues(reply *Reply) error {
 func TestMalformedRepliesAreRejected(t *testing.T) {
 	for _, s := range stanzas(t, "v5-server-malformed.vec") {
 		replies, reader, err := feed(unhex(t, s["wire"]))
-		var refusal *Malformed
 		if s["layer"] == "stream" {
 			if err == nil && reader.Buffered() == 0 {
 				t.Errorf("%s: got %v, want an error or an incomplete frame", s["id"], replies)
 			}
-		} else if !errors.As(err, &refusal) || refusal.Layer != s["layer"] {
+		} else if refusal, ok := errors.AsType[*Malformed](err); !ok || refusal.Layer != s["layer"] {
 			t.Errorf("%s: %v, where layer %s refuses", s["id"], err, s["layer"])
 		}
 	}
