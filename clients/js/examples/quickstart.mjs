@@ -1,10 +1,6 @@
 import { connect } from "ticketing-client";
 
-const client = await connect();
-try {
-  await client.withTicket("orders/42", async (ticket) => {
-    console.log(`I hold ${ticket.key} with token ${ticket.token}`);
-  });
-} finally {
-  await client.close();
-}
+await using client = await connect();
+await client.withTicket("orders/42", async (ticket) => {
+  console.log(`I hold ${ticket.key} with token ${ticket.token}`);
+});
