@@ -1,11 +1,10 @@
 /** Fails if the typings have lost or changed anything that a release had. Usage: check-api.mjs CLONE */
 
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { getCombinedModifierFlags } from "typescript/ast/utils";
 import { API, ModifierFlags, SymbolFlags, TypeFormatFlags } from "typescript/sync";
 
-const root = fileURLToPath(new URL("..", import.meta.url));
+const root = join(import.meta.dirname, "..");
 
 /** Returns what the package offers, and what it demands of callers and implementers. */
 function describe(folder) {

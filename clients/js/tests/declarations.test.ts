@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { LONG_MS } from "./server.js";
 
 /** The compiler checks all of Node's declarations too, which takes long on a busy machine. */
@@ -16,7 +15,7 @@ test("the declarations compile for a target before ES2022, without skipLibCheck"
     process.execPath,
     ["node_modules/typescript/bin/tsc", ...options, ...input],
     {
-      cwd: fileURLToPath(new URL("../..", import.meta.url)),
+      cwd: new URL("../..", import.meta.url),
       encoding: "utf8",
       timeout: COMPILE_MS,
     },

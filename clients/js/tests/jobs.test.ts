@@ -44,14 +44,6 @@ function rig(t: TestContext) {
   };
 }
 
-function gate(): { opened: Promise<void>; open: () => void } {
-  let open!: () => void;
-  const opened = new Promise<void>((resolve) => {
-    open = resolve;
-  });
-  return { opened, open };
-}
-
 test("a short job keeps its key for the minimum hold", async (t) => {
   const { client, jobs, isHeldAfter } = rig(t);
   assert.equal(await jobs.run("report", LEASE, () => {}), true);
@@ -73,13 +65,13 @@ test("a failed job keeps its key for the minimum hold", async (t) => {
 
 test("the minimum hold counts from the grant", async (t) => {
   const { client, jobs, isHeldAfter } = rig(t);
-  const answer = gate();
+  const answer = Promise.withResolvers<void>();
   t.mock.method(client, "tryAcquire", () =>
-    answer.opened.then(() => client.acquire("report", LEASE)),
+    answer.promise.then(() => client.acquire("report", LEASE)),
   );
   const ran = jobs.run("report", LEASE, () => {});
   await isHeldAfter(HOLD_MS / 4 - 1);
-  answer.open();
+  answer.resolve();
   await ran;
   assert.equal(await isHeldAfter(HOLD_MS - 1), true);
   assert.equal(await isHeldAfter(1), false);
@@ -88,14 +80,14 @@ test("the minimum hold counts from the grant", async (t) => {
 for (const jobMs of [1, 3 * HOLD_MS]) {
   test(`close waits for a job of ${jobMs} ms and its hold, and skips later ticks`, async (t) => {
     const { jobs, isHeldAfter } = rig(t);
-    const work = gate();
-    const ran = jobs.run("report", LEASE, () => work.opened);
+    const work = Promise.withResolvers<void>();
+    const ran = jobs.run("report", LEASE, () => work.promise);
     const closed = t.mock.fn();
     void jobs.close().then(closed);
     assert.equal(await jobs.run("other", LEASE, never), false);
     assert.equal(await isHeldAfter(jobMs), true);
     assert.equal(closed.mock.callCount(), 0);
-    work.open();
+    work.resolve();
     assert.equal(await ran, true);
     assert.equal(await isHeldAfter(0), jobMs < HOLD_MS);
     assert.equal(closed.mock.callCount(), jobMs < HOLD_MS ? 0 : 1);
@@ -136,14 +128,14 @@ test("the lease outlasts the hold, and is renewed except for node-cron", async (
 
 /** Starts a job that runs until `end` is called, and ignores its signal. */
 async function startJob(jobs: JobCoordinator, options: JobOptions = LEASE) {
-  const work = gate();
+  const work = Promise.withResolvers<void>();
   let ticket!: TicketLike;
   const ran = jobs.run("report", options, (given) => {
     ticket = given;
-    return work.opened;
+    return work.promise;
   });
   await turn();
-  return { ticket, ran, end: work.open };
+  return { ticket, ran, end: work.resolve };
 }
 
 const OVERDUE = { name: "TimeoutError", message: /the job report has outlasted its leaseMs/ };

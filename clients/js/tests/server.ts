@@ -8,7 +8,6 @@ import { get } from "node:http";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 
 /** The unit of all real time in the tests: 100 ms, multiplied by TEST_TIME_SCALE. */
 export const UNIT_MS = 100 * Number(process.env.TEST_TIME_SCALE || 1);
@@ -18,7 +17,7 @@ export const LONG_MS = 600 * UNIT_MS;
 /** The shortest lease that a busy machine can be trusted to renew in time. */
 export const SAFE_LEASE_MS = 50 * UNIT_MS;
 
-const LAUNCHER = fileURLToPath(new URL("../../../test-server.sh", import.meta.url));
+const LAUNCHER = join(import.meta.dirname, "../../../test-server.sh");
 
 export const QUIET = { debug: () => {}, info: () => {}, warn: () => {} };
 

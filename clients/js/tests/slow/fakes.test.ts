@@ -9,10 +9,7 @@ const server = await Server.start();
 after(() => server[Symbol.asyncDispose]());
 
 test("the client works under fake timers, and after them", { timeout: LONG_MS }, async (t) => {
-  let heard!: () => void;
-  const granted = new Promise<void>((resolve) => {
-    heard = resolve;
-  });
+  const { promise: granted, resolve: heard } = Promise.withResolvers<void>();
   const client = await connect(server.url, {
     onEvent: ({ kind }) => kind === "granted" && heard(),
   });
