@@ -14,6 +14,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <ranges>
 #include <string>
 #include <thread>
 #include <utility>
@@ -26,13 +27,13 @@ class Fields
   public:
     explicit Fields(const std::string &line);
 
-    bool has(const std::string &name) const { return values_.count(name) > 0; }
+    bool has(const std::string &name) const { return values_.contains(name); }
     std::string text(const std::string &name, const std::string &fallback = "") const;
     std::vector<std::string> list(const std::string &name) const;
     std::uint64_t number(const std::string &name, std::uint64_t fallback = 0) const;
     // Returns a field as a signed integer, clamped to the int64_t range.
     std::int64_t signed_number(const std::string &name, std::int64_t fallback = 0) const;
-    std::vector<std::string> names() const;
+    auto names() const { return std::views::keys(values_); }
 
   private:
     std::map<std::string, std::vector<std::string>> values_;

@@ -24,7 +24,7 @@ Answer Adapter::open(const Fields &fields)
 {
     auto made = std::make_shared<Client>(false);
     made->open(fields);
-    std::lock_guard<std::mutex> guard(lock_);
+    std::lock_guard guard(lock_);
     clients_[fields.text("as", "c")] = made;
     opened_.push_back(made);
     return {};
@@ -56,7 +56,7 @@ Answer Adapter::scope(const Fields &fields)
         keep(fields, shared);
         std::this_thread::sleep_for(milliseconds(fields.number("hold_ms")));
         has_ended = true;
-        std::lock_guard<std::mutex> guard(lock_);
+        std::lock_guard guard(lock_);
         tickets_.erase(fields.text("as", "t"));
         if (fields.number("raise"))
             throw BodyFailed();
@@ -155,7 +155,7 @@ Answer Adapter::blocking(const std::string &verb, const Fields &fields)
     if (verb == "wait_lost")
         return ticket->wait_lost(milliseconds(fields.number("timeout_ms", 30000))) ? Answer() : err("pending");
     if (verb == "forget") {
-        std::lock_guard<std::mutex> guard(lock_);
+        std::lock_guard guard(lock_);
         tickets_.erase(fields.text("ticket", "t")); // Dropping the last reference releases the ticket.
         return {};
     }

@@ -1,6 +1,7 @@
 // A client opened by the harness, and the thread that drives it.
 #include "adapter.hpp"
 
+#include <algorithm>
 #include <fcntl.h>
 #include <poll.h>
 #include <unistd.h>
@@ -19,7 +20,7 @@ std::optional<nanoseconds> duration(const Fields &fields, const std::string &nam
         return nanoseconds(fields.signed_number(name + "_ns"));
     if (!fields.has(name + "_ms"))
         return std::nullopt;
-    return milliseconds(std::max(-most_ms, std::min(most_ms, fields.signed_number(name + "_ms"))));
+    return milliseconds(std::clamp(fields.signed_number(name + "_ms"), -most_ms, most_ms));
 }
 
 std::optional<std::string> text(const Fields &fields, const std::string &name)
@@ -44,7 +45,7 @@ void log_line(ticketing_log_level level, const char *line)
     std::fprintf(stderr, "ticketing: %s\n", line);
     if (level < TICKETING_LOG_WARNING)
         return;
-    std::lock_guard<std::mutex> guard(warnings_lock);
+    std::lock_guard guard(warnings_lock);
     warning_lines = (warning_lines + (warning_count++ ? "\n" : "") + line).substr(0, 4000);
 }
 
@@ -52,20 +53,20 @@ void log_line(ticketing_log_level level, const char *line)
 
 Answer warnings()
 {
-    std::lock_guard<std::mutex> guard(warnings_lock);
+    std::lock_guard guard(warnings_lock);
     return Answer().with("count", warning_count).with_bytes("text", warning_lines);
 }
 
 void forget_warnings()
 {
-    std::lock_guard<std::mutex> guard(warnings_lock);
+    std::lock_guard guard(warnings_lock);
     warning_count = 0;
     warning_lines.clear();
 }
 
 void Call::end(Answer answer)
 {
-    std::lock_guard<std::mutex> guard(lock);
+    std::lock_guard guard(lock);
     answer_ = std::move(answer);
     is_done_ = true;
     ended_.notify_all();
@@ -73,19 +74,19 @@ void Call::end(Answer answer)
 
 Answer Call::wait(milliseconds timeout)
 {
-    std::unique_lock<std::mutex> guard(lock);
+    std::unique_lock guard(lock);
     return ended_.wait_for(guard, timeout, [this] { return is_done_; }) ? answer_ : err("pending");
 }
 
 bool Call::is_done()
 {
-    std::lock_guard<std::mutex> guard(lock);
+    std::lock_guard guard(lock);
     return is_done_;
 }
 
 void Call::cancel()
 {
-    std::lock_guard<std::mutex> guard(lock);
+    std::lock_guard guard(lock);
     if (native)
         ticketing_call_cancel(native);
 }
@@ -127,7 +128,7 @@ ticketing::Options Client::options(const Fields &fields)
     options.on_event = [this](const ticketing_event &event) {
         static const char *const kinds[] = {"granted", "timed_out", "released",    "extended",
                                             "lost",    "connected", "disconnected"};
-        std::lock_guard<std::mutex> guard(lock_);
+        std::lock_guard guard(lock_);
         events_ += std::string(events_.empty() ? "" : ",") + kinds[event.kind];
     };
     options.on_log = log_line;
@@ -193,7 +194,7 @@ static void complete_command(const CallPointer &call)
     if (const ticketing_inspection *found = ticketing_call_inspection(call->native))
         inspected = describe(ticketing::Inspection::from_native(*found));
     {
-        std::lock_guard<std::mutex> guard(call->lock);
+        std::lock_guard guard(call->lock);
         ticketing_call_free(std::exchange(call->native, nullptr));
     }
     call->end(inspected ? *inspected : call->finish ? call->finish(status, ticket, error) : to_answer(status, error));
@@ -206,7 +207,7 @@ void Client::watch(const CallPointer &call)
         return;
     }
     {
-        std::lock_guard<std::mutex> guard(lock_);
+        std::lock_guard guard(lock_);
         watched_[call.get()] = call;
     }
     ticketing_call_watch(call->native, call.get());
@@ -216,7 +217,7 @@ void Client::watch(const CallPointer &call)
 
 void Client::cancel_after(const CallPointer &call, milliseconds after)
 {
-    std::lock_guard<std::mutex> guard(lock_);
+    std::lock_guard guard(lock_);
     cancels_.emplace(steady_clock::now() + after, call);
 }
 
@@ -224,7 +225,7 @@ void Client::cancel_after(const CallPointer &call, milliseconds after)
 // the next cancellation, or -1 if there is none.
 int Client::cancel_due()
 {
-    std::unique_lock<std::mutex> guard(lock_);
+    std::unique_lock guard(lock_);
     while (!cancels_.empty()) {
         auto first = cancels_.begin();
         auto left = std::chrono::ceil<milliseconds>(first->first - steady_clock::now()).count();
@@ -246,7 +247,7 @@ void Client::collect()
     while (ticketing_call *native = ticketing_next_done(c_)) {
         CallPointer call;
         {
-            std::lock_guard<std::mutex> guard(lock_);
+            std::lock_guard guard(lock_);
             auto found = watched_.find(static_cast<Call *>(ticketing_call_data(native)));
             call = found->second;
             watched_.erase(found);
@@ -274,7 +275,7 @@ void Client::loop()
 
 std::string Client::events()
 {
-    std::lock_guard<std::mutex> guard(lock_);
+    std::lock_guard guard(lock_);
     return std::exchange(events_, "");
 }
 

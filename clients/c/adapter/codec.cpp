@@ -20,7 +20,7 @@ std::string string_of(const std::uint8_t *data, std::size_t size)
 
 Answer encode_hello(const Fields &fields)
 {
-    std::uint8_t frame[TK_HELLO_BYTES_MAX], greeting[TICKETING_GREETING_BYTES] = {0};
+    std::uint8_t frame[TK_HELLO_BYTES_MAX], greeting[TICKETING_GREETING_BYTES] = {};
     std::string nonce = fields.text("client_nonce"), label = fields.text("label"), mac = fields.text("mac");
     tk_hello hello = {static_cast<std::uint8_t>(fields.number("version")),
                       fields.number("client_id"),

@@ -46,7 +46,7 @@ class Adapter
 
 template <typename Named> Named Adapter::find(std::map<std::string, Named> &all, const std::string &name)
 {
-    std::lock_guard<std::mutex> guard(lock_);
+    std::lock_guard guard(lock_);
     auto found = all.find(name);
     if (found == all.end())
         throw std::runtime_error("nothing is named " + name);

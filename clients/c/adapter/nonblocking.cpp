@@ -50,7 +50,7 @@ void Adapter::start_async(const std::string &verb, const Fields &fields, const C
         auto made = std::make_shared<Client>(true);
         std::weak_ptr<Client> opened = made; // An event loop must not hold the last reference to its client.
         call->finish = [=, this](ticketing_status status, ticketing_ticket *, const ticketing_error &error) {
-            std::lock_guard<std::mutex> guard(lock_);
+            std::lock_guard guard(lock_);
             if (status == TICKETING_OK)
                 clients_[fields.text("as", "c")] = opened.lock();
             return to_answer(status, error);
@@ -58,7 +58,7 @@ void Adapter::start_async(const std::string &verb, const Fields &fields, const C
         made->begin_open(fields, call);
         if (fields.number("lazy") == 1 && !call->is_done())
             call->end(call->finish(TICKETING_OK, nullptr, {}));
-        std::lock_guard<std::mutex> guard(lock_);
+        std::lock_guard guard(lock_);
         opened_.push_back(made);
         if (call->native)
             made->watch(call);

@@ -32,7 +32,7 @@ std::vector<int> counts()
         while (dirent *entry = readdir(folder)) {
             char to[64] = "";
             std::string path = std::string(folders[i]) + "/" + entry->d_name;
-            bool is_socket = readlink(path.c_str(), to, sizeof to - 1) > 0 && std::string(to).rfind("socket:", 0) == 0;
+            bool is_socket = readlink(path.c_str(), to, sizeof to - 1) > 0 && std::string(to).starts_with("socket:");
             found[i] += i == 0 ? entry->d_name[0] != '.' : is_socket;
         }
         closedir(folder);

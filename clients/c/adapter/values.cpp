@@ -9,13 +9,13 @@ namespace
 
 std::string parse_item(const std::string &text)
 {
-    if (text.rfind("x:", 0) == 0) {
+    if (text.starts_with("x:")) {
         std::string bytes;
         for (std::size_t at = 2; at + 1 < text.size(); at += 2)
             bytes += static_cast<char>(std::stoi(text.substr(at, 2), nullptr, 16));
         return bytes;
     }
-    if (text.rfind("r:", 0) == 0)
+    if (text.starts_with("r:"))
         return std::string(std::stoul(text.substr(5)), static_cast<char>(std::stoi(text.substr(2, 2), nullptr, 16)));
     return text;
 }
@@ -64,17 +64,9 @@ std::int64_t Fields::signed_number(const std::string &name, std::int64_t fallbac
     return has(name) ? std::strtoll(text(name).c_str(), nullptr, 10) : fallback;
 }
 
-std::vector<std::string> Fields::names() const
-{
-    std::vector<std::string> names;
-    for (const auto &value : values_)
-        names.push_back(value.first);
-    return names;
-}
-
 std::string hex(const std::string &bytes)
 {
-    static const char digits[] = "0123456789abcdef";
+    static constexpr char digits[] = "0123456789abcdef";
     std::string text = "x:";
     for (unsigned char byte : bytes) {
         text += digits[byte >> 4];

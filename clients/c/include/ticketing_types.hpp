@@ -11,6 +11,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <span>
 #include <stdexcept>
 #include <string>
 #include <system_error>
@@ -95,7 +96,7 @@ inline const char *text(const std::optional<std::string> &given, const char *nam
 {
     if (!given)
         return nullptr;
-    if (given->find('\0') != std::string::npos)
+    if (given->contains('\0'))
         throw Error(TICKETING_INVALID_ARGUMENT, std::string(name) + " contains a NUL");
     return given->c_str();
 }
@@ -249,11 +250,9 @@ struct Inspection {
     {
         using std::chrono::milliseconds;
         Inspection made{{}, native.holder_count, native.waiter_count, milliseconds(native.paused_for_ms)};
-        for (std::size_t i = 0; i < native.listed; i++) {
-            const ticketing_holder &one = native.holders[i];
+        for (const ticketing_holder &one : std::span(native.holders, native.listed))
             made.holders.push_back({one.token, one.shared ? std::nullopt : std::optional(one.limit), one.shared,
                                     milliseconds(one.remaining_ms), one.label, one.name});
-        }
         return made;
     }
 };

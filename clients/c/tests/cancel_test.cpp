@@ -5,12 +5,7 @@
 #include <thread>
 #include <unistd.h>
 
-static AcquireOptions cancellable(const ticketing::Canceller &canceller)
-{
-    AcquireOptions options;
-    options.canceller = &canceller;
-    return options;
-}
+static AcquireOptions cancellable(const ticketing::Canceller &canceller) { return {.canceller = &canceller}; }
 
 // The first thread does the I/O, and the second waits for it. Each has its own canceller.
 TEST(another_thread_cancels_an_acquire)
@@ -59,8 +54,7 @@ TEST(a_canceller_is_rejected_for_another_client_for_adopt_and_as_a_default)
 {
     Client client = Client::lazy(shared().url()), other = Client::lazy(shared().url());
     ticketing::Canceller canceller = other.canceller();
-    ticketing::Options options;
-    options.acquire = cancellable(canceller);
+    ticketing::Options options{.acquire = cancellable(canceller)};
     CHECK(message_contains(error_of([&] { return client.acquire("k", cancellable(canceller)); }), "another client"));
     CHECK(message_contains(error_of([&] { return other.adopt("1:k", cancellable(canceller)); }), "canceller"));
     CHECK(message_contains(error_of([&] { Client::lazy(shared().url(), options); }), "canceller"));
@@ -72,8 +66,7 @@ TEST(a_client_can_be_created_before_its_server)
     Folder folder;
     Client client = Client::lazy("ticketing+unix://" + folder / "socket");
     CHECK(ticketing_descriptor(client.get()) == -1);
-    AcquireOptions brief;
-    brief.wait_timeout = unit();
+    AcquireOptions brief{.wait_timeout = unit()};
     CHECK(message_contains(error_of([&] { return client.acquire("k", brief); }), "is a server running there?"));
     Server server({"--listen", "unix:" + folder / "socket"});
     client.acquire("k").release();

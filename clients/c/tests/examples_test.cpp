@@ -46,5 +46,5 @@ TEST(the_first_example_fails_if_its_lock_is_lost)
     int exit_code = 0;
     std::string written = standard_error_of([&] { exit_code = quickstart(); });
     unsetenv("TICKETING_URL");
-    CHECK(exit_code == 1 && written.find("is lost") != std::string::npos);
+    CHECK(exit_code == 1 && written.contains("is lost"));
 }

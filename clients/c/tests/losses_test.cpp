@@ -18,8 +18,8 @@ static Ticket lost_ticket(Client &client)
 
 static bool is_one_loss(const std::string &text)
 {
-    return text.rfind("ticketing: the ticket for \"k\" with token ", 0) == 0 && text.find(" is lost (") != text.npos &&
-           std::count(text.begin(), text.end(), '\n') == 1 && text.back() == '\n';
+    return text.starts_with("ticketing: the ticket for \"k\" with token ") && text.contains(" is lost (") &&
+           std::ranges::count(text, '\n') == 1 && text.ends_with('\n');
 }
 
 TEST(a_destructor_writes_a_loss_to_standard_error)

@@ -81,7 +81,7 @@ SLOW_TEST(a_background_look_up_neither_runs_nor_blocks_its_name)
     CHECK(names.empty());
     drop_connection(client);
     client.ping();
-    CHECK(names.rfind("localhost second.test ", 0) == 0);
+    CHECK(names.starts_with("localhost second.test "));
     while_resolving = nullptr;
 }
 

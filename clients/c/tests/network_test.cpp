@@ -111,8 +111,7 @@ TEST(mutual_tls_needs_a_client_certificate_and_a_trusted_ca)
 {
     std::string url = tls().server->url();
     Client(url, tls().options()).acquire("k").release();
-    ticketing::Options stranger;
-    stranger.tls_ca = tls().options().tls_ca;
+    ticketing::Options stranger{.tls_ca = tls().options().tls_ca};
     CHECK(status_of([&] { Client refused(url, stranger); }) == TICKETING_CONNECTION);
     CHECK(message_contains(error_of([&] { Client distrustful(url); }), "not trusted"));
 }
@@ -158,7 +157,7 @@ TEST(an_abandoned_connect_logs_its_failure)
     std::string port = tls().server->port(), first = "ticketing://first.test:" + port;
     for (const std::string &url : {first, first + ",second.test:" + port})
         for (bool cancels : {true, false})
-            CHECK(abandon_second_attempt(url.c_str(), cancels).find("does not resolve") != std::string::npos);
+            CHECK(abandon_second_attempt(url.c_str(), cancels).contains("does not resolve"));
 }
 
 TEST(a_host_name_may_have_an_underscore)
@@ -215,7 +214,7 @@ struct Copies {
     }
 
     void restore() const { folder.run("rm -f * && cp " + tls().folder / "* ."); }
-    bool warned(const char *part) const { return !warnings.empty() && warnings.back().find(part) != std::string::npos; }
+    bool warned(const char *part) const { return !warnings.empty() && warnings.back().contains(part); }
 };
 
 static void reconnect(Client &client)

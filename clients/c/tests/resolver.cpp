@@ -4,7 +4,7 @@
 #include <utility>
 
 // The shared library finds these functions only if the program exports them.
-#define EXPORTED extern "C" __attribute__((visibility("default")))
+#define EXPORTED extern "C" [[gnu::visibility("default")]]
 
 EXPORTED int getaddrinfo(const char *name, const char *, const addrinfo *, addrinfo **found)
 {

@@ -99,7 +99,7 @@ ticketing::Error error_of(const std::function<void()> &body)
 
 bool message_contains(const ticketing::Error &error, const std::string &part)
 {
-    return std::string(error.what()).find(part) != std::string::npos;
+    return std::string_view(error.what()).contains(part);
 }
 
 Ticket acquire_briefly(Client &client, const std::string &key)
@@ -149,11 +149,9 @@ void eventually(const char *what, const std::function<bool()> &holds)
 
 void run_in_threads(int count, const std::function<void(int)> &run)
 {
-    std::vector<std::thread> threads;
+    std::vector<std::jthread> threads;
     for (int at = 0; at < count; at++)
         threads.emplace_back(run, at);
-    for (std::thread &thread : threads)
-        thread.join();
 }
 
 void in_a_child(const std::function<void()> &body)
@@ -196,7 +194,7 @@ std::pair<int, int> resources() { return {entries("/proc/self/fd"), entries("/pr
 
 Server::Server(std::vector<std::string> arguments) : arguments_(std::move(arguments))
 {
-    if (std::find(arguments_.begin(), arguments_.end(), "--listen") == arguments_.end())
+    if (std::ranges::find(arguments_, "--listen") == arguments_.end())
         arguments_.insert(arguments_.end(), {"--listen", "127.0.0.1:0"});
     start();
 }
@@ -232,15 +230,8 @@ void Server::start()
         ready_.clear();
         for (std::string line; std::getline(file, line);)
             ready_[line.substr(0, line.find('='))] = line.substr(line.find('=') + 1);
-        return ready_.count("pid") > 0;
+        return ready_.contains("pid");
     });
-}
-
-ticketing::Options Server::patient_options() const
-{
-    ticketing::Options options;
-    options.connect_for = patience();
-    return options;
 }
 
 void Server::kill_it()
@@ -255,7 +246,7 @@ void Server::kill_it()
 void Server::replace()
 {
     kill_it();
-    *(std::find(arguments_.begin(), arguments_.end(), "--listen") + 1) = ready_.at("listen");
+    *(std::ranges::find(arguments_, "--listen") + 1) = ready_.at("listen");
     start();
 }
 

@@ -31,8 +31,7 @@ TEST(the_secret_comes_from_the_option_the_variable_or_the_file)
     setenv("TICKETING_SECRET", "a-long-enough-secret ", 1);
     CHECK(failure().status() == TICKETING_AUTH && !message_contains(failure(), "no secret") &&
           !message_contains(failure(), "enough"));
-    ticketing::Options options;
-    options.secret = "another-long-secret";
+    ticketing::Options options{.secret = "another-long-secret"};
     Client(server.url(), options).ping();
     unsetenv("TICKETING_SECRET");
     unsetenv("TICKETING_SECRET_FILE");
@@ -111,7 +110,7 @@ TEST(a_prefix_variable_that_differs_is_warned_of)
                                 " doesn't read that variable, so pass its value as key_prefix";
     CHECK(written("staging/", "") == "ticketing: " + warning + "\n");
     CHECK(written("staging/", "staging/").empty() && written("", "staging/").empty());
-    CHECK(written("a\n", "a").find("is \"a\\x0a\", but this client's key prefix is \"a\"") != std::string::npos);
+    CHECK(written("a\n", "a").contains("is \"a\\x0a\", but this client's key prefix is \"a\""));
     std::vector<std::string> logged;
     options.on_log = [&](ticketing_log_level level, const char *line) {
         if (level == TICKETING_LOG_WARNING)
@@ -126,8 +125,7 @@ TEST(settings_that_would_be_dropped_are_refused)
     setenv("TICKETING_URL", "ticketing://127.0.0.1:1", 1);
     CHECK(status_of([] { Client::lazy(""); }) == TICKETING_INVALID_ARGUMENT);
     unsetenv("TICKETING_URL");
-    ticketing::Options options;
-    options.tls_key = "client.key";
+    ticketing::Options options{.tls_key = "client.key"};
     CHECK(message_contains(error_of([&] { Client::lazy("ticketing://127.0.0.1:1", options); }), "ticketings://"));
     CHECK(message_contains(error_of([&] { Client::lazy("ticketings://127.0.0.1:1", options); }), "tls_cert"));
 }

@@ -28,11 +28,7 @@ struct Tls {
 
     ticketing::Options options() const
     {
-        ticketing::Options options;
-        options.tls_ca = folder / "ca.pem";
-        options.tls_cert = folder / "client.pem";
-        options.tls_key = folder / "client.key";
-        return options;
+        return {.tls_ca = folder / "ca.pem", .tls_cert = folder / "client.pem", .tls_key = folder / "client.key"};
     }
 };
 
