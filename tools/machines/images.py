@@ -116,10 +116,10 @@ def _stand_ins() -> Path:
     return cached("stand-ins", inputs, make)
 
 
-def _compile(name: str, dockerfile: str, clone: Path) -> None:
+def _compile(name: str, dockerfile: str, clone: Path, *options: str) -> None:
     # Cargo and pip must trust what this machine trusts, because it may be behind a proxy.
     trust = f"--volume={ssl.get_default_verify_paths().cafile or _TRUST}:{_TRUST}:ro"
-    _build(name, clone / dockerfile, clone / "server", trust)
+    _build(name, clone / dockerfile, clone / "server", trust, *options)
 
 
 def _image(name: str, dockerfile: str, sources: Sequence[str]) -> Path:
@@ -140,7 +140,8 @@ def released_image(commit: str) -> Path:
     """Return the archive of a release's image of ticketingd, whose tag is the commit."""
 
     def make(folder: Path) -> None:
-        _compile("released", _TICKETINGD, released.export(commit))
+        # The release names an older image of Rust, which has no stand-in.
+        _compile("released", _TICKETINGD, released.export(commit), f"--from={_base_images()[0]}")
         _save("released", f"ticketingd:{commit}", folder)
 
     return cached("image-released", [str(_stand_ins()), commit], make) / "image.tar"
