@@ -10,7 +10,7 @@
 
 /* The kernel drops the connection if sent data stays unacknowledged for this long. */
 /* It also ends a connection to a live server that has paused reading, so it must be long. */
-constexpr int USER_TIMEOUT_MS = 120000;
+[[maybe_unused]] constexpr int USER_TIMEOUT_MS = 120000;
 
 struct tk_quoted tk_system_text(int number)
 {
