@@ -8,10 +8,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
-from typing import Any, TypeVar
+from typing import Any
 
 Round = dict[str, dict[str, Any]]
-_Value = TypeVar("_Value")
 OURS = "ticketing"
 BEST = "the best peer"
 """As `Figure.peer`, this stands for the other side whose median is best."""
@@ -179,7 +178,7 @@ def longest_ms(run: dict[str, Any]) -> float:
     return float(run["latency"]["max_us"]) / 1e3
 
 
-def in_turns(sides: Mapping[str, Callable[[], _Value]], rounds: int) -> Iterator[dict[str, _Value]]:
+def in_turns[T](sides: Mapping[str, Callable[[], T]], rounds: int) -> Iterator[dict[str, T]]:
     """Measure every side once per round. The order rotates, so that drift favours no side."""
     order = list(sides)
     for _ in range(rounds):

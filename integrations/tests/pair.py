@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import NoReturn, Self, TypeVar
+from typing import NoReturn, Self
 
 import pytest
 from ticketing_conformance.adapters.languages import load_languages
@@ -29,7 +29,6 @@ PATIENCE_S = 120 * TIME_SCALE
 LEASES_OVER_S = 3 * TIME_SCALE
 RUNS_IN_CONTENTION = 10
 _LINE = re.compile(r"(start|end) ([1-9]\d*) ([1-9]\d*)")
-_Found = TypeVar("_Found")
 
 
 def toolchain(language: str) -> Mapping[str, str]:
@@ -161,8 +160,8 @@ class _Trial:
             if not one.is_killed and (code := one.process.poll()) is not None:
                 self.fail(f"{one.output.stem} ended with {code}")
 
-    def wait_for(self, what: str, find: Callable[[], _Found | None]) -> _Found:
-        def checked() -> _Found | None:
+    def wait_for[T](self, what: str, find: Callable[[], T | None]) -> T:
+        def checked() -> T | None:
             self.check()
             return find()
 

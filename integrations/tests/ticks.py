@@ -40,7 +40,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import pytest
 from pair import PATIENCE_S, Instance
@@ -58,7 +58,6 @@ RECONNECT_S = 5 * TIME_SCALE
 STALL_S = 0.5
 EARLY_S = 0.25  # A timer may fire just before its tick.
 _LINE = re.compile(r"start ([1-9]\d*) (\d+)|end ([1-9]\d*)")
-_Found = TypeVar("_Found")
 Span = tuple[float, float]
 
 
@@ -223,8 +222,8 @@ class _Trial:
     def fail(self, why: str) -> NoReturn:
         raise AssertionError(self.report(why))
 
-    def wait_for(self, what: str, find: Callable[[], _Found | None], plus_s: float = 0) -> _Found:
-        def checked() -> _Found | None:
+    def wait_for[T](self, what: str, find: Callable[[], T | None], plus_s: float = 0) -> T:
+        def checked() -> T | None:
             for fault in faults_in(self.lines(), self.schedule, self.killed, queued=self.queued):
                 self.fail(fault)
             for one in () if self.per_tick else self.hosts:

@@ -7,7 +7,6 @@ seen the old balance if it read before its acquire, or if the first released bef
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager
-from typing import TypeVar
 
 import pytest
 from databases import Database, PostgresqlSession, running
@@ -16,7 +15,6 @@ from ticketing_conformance.polling import eventually
 from ticketing_server.testing import ServerThread
 
 BOTH_DEBITS, ONE_DEBIT, NO_DEBIT = 80, 90, 100
-_Result = TypeVar("_Result")
 _TABLES = """
     DROP SCHEMA public CASCADE;
     CREATE SCHEMA public;
@@ -83,9 +81,9 @@ class Account:
         finally:
             self.session.run("SELECT pg_advisory_unlock(1)")
 
-    def debit_twice(self, debit: Callable[[], _Result]) -> list[_Result]:
+    def debit_twice[T](self, debit: Callable[[], T]) -> list[T]:
         """Return the results of both calls, once both have committed."""
-        calls: list[Future[_Result]] = []
+        calls: list[Future[T]] = []
 
         def all_are_waiting() -> bool:
             for call in calls:

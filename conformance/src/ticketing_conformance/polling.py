@@ -3,23 +3,20 @@
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from ticketing_conformance.time_scale import TIME_SCALE
 
 WAIT_S = 60.0 * TIME_SCALE
 """How long to wait for something that must happen. Only a failing test waits this long."""
 
-_Found = TypeVar("_Found")
 
-
-def eventually(
-    find: Callable[[], _Found | None],
+def eventually[T](
+    find: Callable[[], T | None],
     what: str | Callable[[], object] = "the condition",
     wait_s: float = WAIT_S,
     *,
     every_s: float = 0.02,
-) -> _Found:
+) -> T:
     """Call `find` until it returns a true value, and return that value.
 
     After `wait_s`, raise an AssertionError that names `what`. If `what` is a function, it is called
@@ -34,13 +31,13 @@ def eventually(
     return found
 
 
-async def eventually_async(
-    find: Callable[[], _Found | None],
+async def eventually_async[T](
+    find: Callable[[], T | None],
     what: str | Callable[[], object] = "the condition",
     wait_s: float = WAIT_S,
     *,
     every_s: float = 0.005,
-) -> _Found:
+) -> T:
     """Wait as `eventually` does, but let the event loop run in between."""
     give_up_s = time.monotonic() + wait_s
     while not (found := find()):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import count, tee
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import ticketing_rust_node
 from ticketing_server.cluster.successor import stored_succession
@@ -23,7 +23,6 @@ from ticketing_server.storage.store import DEFAULT_SIZES, Opened, Sizes, Store
 
 from ticketing_sim.difference import Difference
 
-_T = TypeVar("_T")
 _CHANGES = ("create", "write_at", "sync", "rename", "unlink", "sync_directory")
 
 
@@ -99,7 +98,7 @@ class Twins:
         self._changes: deque[tuple[tuple[object, ...], BaseException | None]] = deque()
         """The changes that Python has made and Rust has yet to make, each with its failure."""
 
-    def run(self, what: str, python: Callable[[], _T], rust: Callable[[], _T]) -> tuple[_T, _T]:
+    def run[T](self, what: str, python: Callable[[], T], rust: Callable[[], T]) -> tuple[T, T]:
         """Make both calls and return their results, or raise the exception that both raise."""
         self._echo.below = Copy(self._directory)
         self._changes.clear()
@@ -119,7 +118,7 @@ class Twins:
         expect_equal(f"{what}: the changes left", [call for call, _ in self._changes], [])
         if isinstance(ours, BaseException):
             raise ours
-        return ours, cast(_T, theirs)
+        return ours, cast(T, theirs)
 
     def _record(self, name: str, *arguments: object) -> None:
         try:
@@ -137,7 +136,7 @@ class Twins:
         getattr(self._echo.below, name)(*arguments)
 
 
-def _outcome(call: Callable[[], _T]) -> _T | BaseException:
+def _outcome[T](call: Callable[[], T]) -> T | BaseException:
     try:
         return call()
     except KeyboardInterrupt:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.driver.clients.listener import Server
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from ticketing_server.admin.service.listening import AdminServer, AdminTls
     from ticketing_server.driver.node_driver import NodeDriver
 
-_Keys = TypeVar("_Keys", str, tuple[Secret, ...])
 _WHAT = {
     "secret-file": "secrets",
     "admin-secret-file": "admin",
@@ -63,13 +62,13 @@ class Reloader:
         watched = access_files.pair(self._use_access, partial(failed, "secret-file"))
         named: dict[str, SecretFile[str] | SecretFile[tuple[Secret, ...]] | CertificateFiles] = {}
 
-        def secret_file(
+        def secret_file[Keys: (str, tuple[Secret, ...])](
             name: str,
             opens: str,
             path: Path | None,
-            read: Callable[[Path], _Keys],
-            in_use: _Keys,
-            use: Callable[[_Keys], None],
+            read: Callable[[Path], Keys],
+            in_use: Keys,
+            use: Callable[[Keys], None],
         ) -> None:
             if path is not None:
                 read, use = access_files.guarded(opens, read, use)

@@ -10,7 +10,7 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from ticketing_server.driver.threads import in_thread
 from ticketing_server.settings import access
@@ -22,8 +22,6 @@ from ticketing_server.settings.tls import TlsError
 
 POLL_S = 2.0
 POLLS_PER_REMINDER = 30
-_Value = TypeVar("_Value")
-_Keys = TypeVar("_Keys", str, tuple[Secret, ...])
 
 
 class Watched(Protocol):
@@ -56,7 +54,7 @@ class _Unusable(ValueError):
     """Raised if a file can't be used. The message names the file."""
 
 
-def _read(path: Path, read: Callable[[Path], _Value]) -> _Value:
+def _read[T](path: Path, read: Callable[[Path], T]) -> T:
     try:
         return read(path)
     except _Unusable:
@@ -67,15 +65,15 @@ def _read(path: Path, read: Callable[[Path], _Value]) -> _Value:
         raise _Unusable(f"{path}: {error}") from None
 
 
-class SecretFile(Generic[_Value]):
+class SecretFile[T]:
     """A file of secrets, or of a token; see `Watched`."""
 
     def __init__(
         self,
         path: Path,
-        read: Callable[[Path], _Value],
-        in_use: _Value,
-        use: Callable[[_Value], None],
+        read: Callable[[Path], T],
+        in_use: T,
+        use: Callable[[T], None],
         failed: Callable[[str], None],
     ) -> None:
         """`use` receives each new result of `read`, and `failed` the reason for each failure."""
@@ -83,8 +81,8 @@ class SecretFile(Generic[_Value]):
         self._read = read
         self._use = use
         self._failed = failed
-        self._handled: _Value | _Failure = in_use
-        self._polled: _Value | _Failure | None = None
+        self._handled: T | _Failure = in_use
+        self._polled: T | _Failure | None = None
         # A pipe, such as the shell's `<(command)`, can be read only once.
         self._is_file = os.path.isfile(path)
 
@@ -115,13 +113,13 @@ class SecretFile(Generic[_Value]):
             self._handle(found)
         self._polled = found
 
-    def _read_current(self) -> _Value | _Failure:
+    def _read_current(self) -> T | _Failure:
         try:
             return _read(self._path, self._read)
         except _Unusable as error:
             return _Failure(str(error))
 
-    def _handle(self, found: _Value | _Failure) -> None:
+    def _handle(self, found: T | _Failure) -> None:
         self._handled = found
         self._polled = None
         if isinstance(found, _Failure):
@@ -200,12 +198,12 @@ class AccessFiles:
         )
         return {name: bool(failure) for name, path, failure in files if path is not None}
 
-    def guarded(
-        self, what: str, read: Callable[[Path], _Keys], use: Callable[[_Keys], None]
-    ) -> tuple[Callable[[Path], _Keys], Callable[[_Keys], None]]:
+    def guarded[Keys: (str, tuple[Secret, ...])](
+        self, what: str, read: Callable[[Path], Keys], use: Callable[[Keys], None]
+    ) -> tuple[Callable[[Path], Keys], Callable[[Keys], None]]:
         """Wrap `read` and `use` of the file that opens `what`, to keep restricted secrets out."""
 
-        def checked(path: Path) -> _Keys:
+        def checked(path: Path) -> Keys:
             found = read(path)
             if self._has_rules:
                 # `_restricted` guards the values in use, so they never hold back a removal here.
@@ -213,7 +211,7 @@ class AccessFiles:
                 access.check_apart(self._in_use.secrets + self._next(), what, added)
             return found
 
-        def remember(found: _Keys) -> None:
+        def remember(found: Keys) -> None:
             self._privileged[what] = _values(found)
             use(found)
 

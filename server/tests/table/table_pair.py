@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from struct import pack, unpack_from
-from typing import TypeVar
 
 from ticketing_server.protocol.commands import (
     CONNECT_COMMAND,
@@ -42,7 +41,6 @@ REPLIES = {
     "E": named.Error,
     "D": named.Dropped,
 }
-ItemT = TypeVar("ItemT")
 
 
 def u64(number: int) -> bytes:
@@ -53,7 +51,7 @@ def number_of(data: bytes) -> int:
     return int.from_bytes(data, "big")
 
 
-def pick_of(items: Sequence[ItemT], pick: int) -> ItemT:
+def pick_of[T](items: Sequence[T], pick: int) -> T:
     return items[pick % len(items)]
 
 

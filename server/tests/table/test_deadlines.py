@@ -1,7 +1,6 @@
 """Tests `Deadlines` against a sorted list, and checks its CPU and memory use."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import pytest
 from hypothesis import given, settings
@@ -10,7 +9,6 @@ from ticketing_server.table import deadlines as module
 from ticketing_server.table.deadlines import NEVER, Deadlines
 
 MS = 1_000_000
-ResultT = TypeVar("ResultT")
 
 
 class Item:
@@ -153,7 +151,7 @@ def test_no_step_is_long_however_much_is_due_at_once(removed: int) -> None:
     deadlines: Deadlines[int, Item] = Deadlines(due_ns)
     most = 0
 
-    def step(called: Callable[..., ResultT], *arguments: int) -> ResultT:
+    def step[T](called: Callable[..., T], *arguments: int) -> T:
         nonlocal seen, most
         seen = 0
         result = called(*arguments)

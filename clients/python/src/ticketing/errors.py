@@ -146,10 +146,10 @@ ERRORS_BY_KIND: dict[str, type[TicketingError]] = {
 """Maps each `kind` to its exception class."""
 
 
-ErrorT = TypeVar("ErrorT", bound=TicketingError)
+ErrorT = TypeVar("ErrorT", bound=TicketingError)  # a released name, which the API check expects
 
 
-def caused_by(error: ErrorT, cause: BaseException | None) -> ErrorT:
+def caused_by(error: ErrorT, cause: BaseException | None) -> ErrorT:  # noqa: UP047
     """Set an error's `__cause__`, as `raise … from cause` does, and return the error."""
     if cause is not None:
         error.__cause__ = cause

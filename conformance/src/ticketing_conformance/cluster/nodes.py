@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar
 
 from ticketing_server.testing import ServerBroken, free_ports, start_together
 
@@ -27,7 +26,6 @@ NATIVE, PYTHON = KINDS = ("native", "python")
 CLUSTER_SECRET = "cluster-secret-of-the-harness"
 # These ports are always free, because each network namespace has its own set of ports.
 PEER_PORT, CLIENT_PORT, V3_PORT, HTTP_PORT = 7000, 5225, 5226, 5228
-_Found = TypeVar("_Found")
 
 
 @dataclass(frozen=True)
@@ -304,9 +302,9 @@ class Cluster:
 
         return self.wait(is_whole, seconds, "not all nodes are voters that have caught up")
 
-    def wait(
-        self, ready: Callable[[Mapping[int, View]], _Found | None], seconds: float, what: str
-    ) -> _Found:
+    def wait[T](
+        self, ready: Callable[[Mapping[int, View]], T | None], seconds: float, what: str
+    ) -> T:
         """Poll the nodes' states until `ready` returns a result, and return that result.
 
         Raise ServerBroken if there is no result after `seconds`. The error message begins with

@@ -1,7 +1,6 @@
 """The steps in which the program calls its client. `steps.KINDS` says what each does."""
 
 from collections.abc import Collection
-from typing import TypeVar
 
 from ticketing_conformance.lockstep.driver import Driver
 from ticketing_conformance.lockstep.invariants import Invariants
@@ -9,12 +8,11 @@ from ticketing_conformance.lockstep.ledger import Call, Ledger, Ticket
 from ticketing_conformance.lockstep.lines import NS_PER_MS, Effect
 from ticketing_conformance.streams import the_spec
 
-_Item = TypeVar("_Item")
 _HAND_OFF_NS = 5 * NS_PER_MS
 """How long after its grant a call can still be cancelled, because its caller hasn't run yet."""
 
 
-def by_age(items: Collection[_Item], age: int) -> _Item | None:
+def by_age[T](items: Collection[T], age: int) -> T | None:
     """Return the newest item for age 0, the one before it for 1, and so on around."""
     return list(items)[-1 - age % len(items)] if items else None
 

@@ -1,12 +1,9 @@
 """Tracks pending handshakes, so that a random one can be evicted if there are too many."""
 
 from collections.abc import Hashable, Iterator
-from typing import Generic, TypeVar
-
-_Member = TypeVar("_Member", bound=Hashable)
 
 
-class Crowd(Generic[_Member]):
+class Crowd[T: Hashable]:
     """A set that can return a random member in constant time.
 
     When too many handshakes are pending, the server uses this set to evict one at random. A client
@@ -19,21 +16,21 @@ class Crowd(Generic[_Member]):
     """
 
     def __init__(self) -> None:
-        self._members: list[_Member] = []
-        self._places: dict[_Member, int] = {}
+        self._members: list[T] = []
+        self._places: dict[T, int] = {}
 
     def __len__(self) -> int:
         return len(self._members)
 
-    def __iter__(self) -> Iterator[_Member]:
+    def __iter__(self) -> Iterator[T]:
         return iter(self._members)
 
-    def add(self, member: _Member) -> None:
+    def add(self, member: T) -> None:
         """Add a member."""
         self._places[member] = len(self._members)
         self._members.append(member)
 
-    def remove(self, member: _Member) -> None:
+    def remove(self, member: T) -> None:
         """Remove a member. Raise KeyError if the member isn't in the set."""
         place = self._places.pop(member)
         last = self._members.pop()
@@ -41,6 +38,6 @@ class Crowd(Generic[_Member]):
             self._members[place] = last
             self._places[last] = place
 
-    def draw(self, number: int) -> _Member:
+    def draw(self, number: int) -> T:
         """Pick a member using the random value `number`. The newest member is never picked."""
         return self._members[number % (len(self._members) - 1)]

@@ -1,11 +1,7 @@
 """A node's lock table counters, as they are reported to operators."""
 
-from typing import TypeVar
-
 from ticketing_server.table.interface import Table
 from ticketing_server.table.reports import Histogram, TableCounts
-
-_Label = TypeVar("_Label")
 
 
 class Totals:
@@ -47,7 +43,7 @@ def _since(counts: TableCounts, baseline: TableCounts) -> TableCounts:
     )
 
 
-def _minus(counts: dict[_Label, int], baseline: dict[_Label, int]) -> dict[_Label, int]:
+def _minus[T](counts: dict[T, int], baseline: dict[T, int]) -> dict[T, int]:
     return {label: counts.get(label, 0) - baseline.get(label, 0) for label in counts | baseline}
 
 

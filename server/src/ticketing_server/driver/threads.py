@@ -5,14 +5,12 @@ import os
 from collections.abc import Callable
 from concurrent.futures import Future
 from threading import Event, Thread
-from typing import TypeVar
 
 NO_THREAD = (
     "no thread can be started: raise TasksMax (ulimit -u), or the container's limit on processes"
 )
 REFUSED = "can't start new thread"
 """The text of Python's RuntimeError."""
-_Result = TypeVar("_Result")
 
 
 def try_start(name: str, work: Callable[[], object], *, daemon: bool = True) -> Thread | None:
@@ -38,9 +36,9 @@ def can_start_threads(count: int) -> bool:
     return len(started) == count
 
 
-def try_in_thread(name: str, work: Callable[[], _Result]) -> asyncio.Future[_Result] | None:
+def try_in_thread[T](name: str, work: Callable[[], T]) -> asyncio.Future[T] | None:
     """Call a function on a new thread. Return None if the system refuses the thread."""
-    result: Future[_Result] = Future()
+    result: Future[T] = Future()
     result.set_running_or_notify_cancel()
 
     def run() -> None:
@@ -52,7 +50,7 @@ def try_in_thread(name: str, work: Callable[[], _Result]) -> asyncio.Future[_Res
     return None if try_start(name, run, daemon=False) is None else asyncio.wrap_future(result)
 
 
-async def in_thread(name: str, work: Callable[[], _Result]) -> _Result:
+async def in_thread[T](name: str, work: Callable[[], T]) -> T:
     """Call a function on a new thread, or on the event loop if the system refuses the thread."""
     result = try_in_thread(name, work)
     return work() if result is None else await result

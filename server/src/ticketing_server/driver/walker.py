@@ -2,9 +2,6 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import TypeVar
-
-_Result = TypeVar("_Result")
 
 
 class Walker:
@@ -17,7 +14,7 @@ class Walker:
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
 
-    async def finish(self, walk: Iterator[_Result | None]) -> _Result:
+    async def finish[T](self, walk: Iterator[T | None]) -> T:
         """Run an incremental query to completion, and return its result.
 
         `walk` yields None after each intermediate step, and yields the result after the last step.

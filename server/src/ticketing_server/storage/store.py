@@ -10,7 +10,7 @@ import errno
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from zlib import crc32
 
 from ticketing_server.protocol import formats_gen as formats
@@ -54,7 +54,6 @@ When recovery skips an incomplete write, it copies the skipped bytes to one of t
 """
 
 MIB = 1024 * 1024
-_T = TypeVar("_T")
 
 
 class Sizes(NamedTuple):
@@ -287,7 +286,7 @@ class Store:
         """
         self._update_identity(self.identity._replace(cluster_id=cluster_id))
 
-    def with_retries(self, make_file: Callable[[], _T]) -> _T:
+    def with_retries[T](self, make_file: Callable[[], T]) -> T:
         """Make a file that nothing refers to yet, as often as `wait_to_retry` allows."""
         while True:
             try:

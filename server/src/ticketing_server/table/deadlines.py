@@ -16,10 +16,6 @@ deadline order.
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush, heapreplace
 from itertools import count
-from typing import Generic, TypeVar
-
-ItemT = TypeVar("ItemT")
-OrderT = TypeVar("OrderT")
 
 MS = 1_000_000
 NEVER = 1 << 63
@@ -40,7 +36,7 @@ _SWEEP_BUCKETS_MIN = 256
 _STALE_SKIPS_MAX = 64
 
 
-class Deadlines(Generic[OrderT, ItemT]):
+class Deadlines[Order, Item]:
     """Items sorted by deadline. Items with the same deadline are sorted by their key (token or join
     number).
 
@@ -49,23 +45,23 @@ class Deadlines(Generic[OrderT, ItemT]):
     `bucket` has returned accepts items until the next call to `open`.
     """
 
-    def __init__(self, due_ns: Callable[[ItemT], int]) -> None:
+    def __init__(self, due_ns: Callable[[Item], int]) -> None:
         self._due_ns = due_ns
         self._opened = -1
-        self.by_interval: dict[int, dict[OrderT, ItemT]] = {}
+        self.by_interval: dict[int, dict[Order, Item]] = {}
         """The current bucket for each time interval.
 
         Intervals in the distant future have negative keys.
         """
-        self._full: dict[int, list[dict[OrderT, ItemT]]] = {}
+        self._full: dict[int, list[dict[Order, Item]]] = {}
         """The full buckets for each time interval."""
-        self._unordered: list[dict[OrderT, ItemT]] = []
+        self._unordered: list[dict[Order, Item]] = []
         """Full buckets that still have to be sorted."""
-        self._recent: dict[OrderT, ItemT] = {}
+        self._recent: dict[Order, Item] = {}
         """Items added to a current or past time interval since the last `first_due` call."""
         self._intervals: list[tuple[int, int]] = []
         """A heap of time intervals, as (start time, interval number) pairs."""
-        self._begun: list[tuple[int, OrderT, int, dict[OrderT, ItemT], list[OrderT]]] = []
+        self._begun: list[tuple[int, Order, int, dict[Order, Item], list[Order]]] = []
         """A heap of the buckets whose time interval has started.
 
         It is ordered by the deadline and key of each bucket's first item. Each entry also lists the
@@ -85,7 +81,7 @@ class Deadlines(Generic[OrderT, ItemT]):
         Earlier deadlines are postponed to this time. The value can be increased at any point.
         """
 
-    def bucket(self, deadline_ns: int) -> dict[OrderT, ItemT]:
+    def bucket(self, deadline_ns: int) -> dict[Order, Item]:
         """Return the bucket (a dict) for items with this deadline."""
         interval = deadline_ns >> BUCKET_BITS
         if interval <= self._opened:
@@ -148,7 +144,7 @@ class Deadlines(Generic[OrderT, ItemT]):
                 return at_ns
             self._advance_head()
 
-    def take_first(self) -> ItemT:
+    def take_first(self) -> Item:
         """Remove and return the expired item that `first_due` just found."""
         _, order, _, bucket, _ = self._begun[0]
         item = bucket.pop(order)
@@ -178,7 +174,7 @@ class Deadlines(Generic[OrderT, ItemT]):
         earliest_ns = min(begun[0][0] if begun else NEVER, intervals[0][0] if intervals else NEVER)
         self.earliest_ns = NEVER if earliest_ns == NEVER else max(earliest_ns, self.floor_ns)
 
-    def _is_due_at(self, due_ns: int, item: ItemT | None) -> bool:
+    def _is_due_at(self, due_ns: int, item: Item | None) -> bool:
         return item is not None and self._due_ns(item) == due_ns
 
     # Buckets whose time interval has started
@@ -196,7 +192,7 @@ class Deadlines(Generic[OrderT, ItemT]):
         self._sort_bucket(recent)
         self._begin(recent)
 
-    def _begin(self, bucket: dict[OrderT, ItemT]) -> None:
+    def _begin(self, bucket: dict[Order, Item]) -> None:
         """Add a sorted bucket to the heap."""
         if bucket:
             later = list(reversed(bucket))
@@ -222,7 +218,7 @@ class Deadlines(Generic[OrderT, ItemT]):
 
     # Buckets whose time interval is in the future
 
-    def _sort_bucket(self, bucket: dict[OrderT, ItemT]) -> None:
+    def _sort_bucket(self, bucket: dict[Order, Item]) -> None:
         """Sort a bucket's items by deadline, then by key."""
         if len(bucket) > 1:
             due_ns = self._due_ns

@@ -2,15 +2,12 @@
 
 import time
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 CHEAP_S = 0.002
 FRESH_FOR_COSTS = 50
 
-_Value = TypeVar("_Value")
 
-
-class Costly(Generic[_Value]):
+class Costly[T]:
     """Calls `make`, and caches the result if it was expensive to compute.
 
     A call is expensive if it uses more than `CHEAP_S` seconds of CPU time. The cache lifetime is
@@ -20,7 +17,7 @@ class Costly(Generic[_Value]):
 
     def __init__(
         self,
-        make: Callable[[], _Value],
+        make: Callable[[], T],
         clock_s: Callable[[], float] = time.monotonic,
         cpu_clock_s: Callable[[], float] = time.thread_time,
     ) -> None:
@@ -28,10 +25,10 @@ class Costly(Generic[_Value]):
         self._make = make
         self._clock_s = clock_s
         self._cpu_clock_s = cpu_clock_s
-        self._made: list[_Value] = []
+        self._made: list[T] = []
         self._stale_s = float("-inf")
 
-    def __call__(self) -> _Value:
+    def __call__(self) -> T:
         """Return the cached result if it is still fresh, or else compute a new one."""
         now_s = self._clock_s()
         if not self._made or now_s >= self._stale_s:

@@ -8,7 +8,7 @@ import json
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ticketing_server.dispatcher.interface import (
     Counters,
@@ -35,7 +35,6 @@ HOLDERS_PER_PAGE = 20
 STUCK_SHOWN = 8
 _PAGES_MAX = 32
 """The maximum number of cached pages of keys."""
-_Step = TypeVar("_Step")
 
 
 class _CachedPage(NamedTuple):
@@ -205,7 +204,7 @@ class Queries:
         }
 
 
-def _timed(walk: Iterator[_Step], costs_s: list[float]) -> Iterator[_Step]:
+def _timed[T](walk: Iterator[T], costs_s: list[float]) -> Iterator[T]:
     """Yield each step of a query, recording its CPU time in `costs_s`.
 
     Time spent on other work between steps isn't included.

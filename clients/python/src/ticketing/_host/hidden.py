@@ -7,16 +7,14 @@ of this module.
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Generic, Self, TypeVar
-
-_T_co = TypeVar("_T_co", covariant=True)
+from typing import Final, Self
 
 
-class Hidden(Generic[_T_co]):
+class Hidden[T]:
     """Holds an option that isn't validated yet, so its value may have any type."""
 
-    def __init__(self, value: _T_co) -> None:
-        self.value = value
+    def __init__(self, value: T) -> None:
+        self.value: Final = value
 
     def __repr__(self) -> str:
         return "<hidden>"

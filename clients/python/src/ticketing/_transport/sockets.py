@@ -8,7 +8,7 @@ import errno
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ticketing._core.urls import Endpoint
 from ticketing._host.threads import is_patched, native
@@ -20,8 +20,6 @@ READ_BYTES = 32 * 1024
 _USER_TIMEOUT_MS = 120_000
 """It also ends a connection to a live server that has paused reading, so it must be long."""
 
-SocketT = TypeVar("SocketT", bound=_socket.socket)
-
 
 def resolve(endpoint: Endpoint) -> list[str]:
     """Return the addresses of an endpoint's host name. This can block for seconds."""
@@ -32,9 +30,9 @@ def resolve(endpoint: Endpoint) -> list[str]:
     return [f"{t[0]}%{t[3]}" if len(t) == 4 and t[3] else t[0] for t in targets]
 
 
-def new_socket(
-    make: Callable[[int, int], SocketT], endpoint: Endpoint, address: str
-) -> tuple[SocketT, Any]:
+def new_socket[T: _socket.socket](
+    make: Callable[[int, int], T], endpoint: Endpoint, address: str
+) -> tuple[T, Any]:
     """Return a non-blocking socket for an endpoint, and the argument for its `connect`."""
     host = address or endpoint.host
     target: Any = (host, endpoint.port)

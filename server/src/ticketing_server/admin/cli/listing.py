@@ -6,7 +6,6 @@ from argparse import Namespace
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from textwrap import indent
-from typing import Generic, TypeVar
 
 from ticketing_server.admin import admin_pb2 as pb
 from ticketing_server.admin.cli import output, tables
@@ -18,15 +17,14 @@ _RESTARTED = (
     "the list is incomplete, because the server has restarted or another one has answered; run the"
     " command again"
 )
-_Item = TypeVar("_Item", bound=pb.Ticket | pb.Waiter)
 
 
 @dataclass
-class Page(Generic[_Item]):
+class Page[T: pb.Ticket | pb.Waiter]:
     """Some tickets or waiters, and the state of the node that they come from."""
 
     state: pb.AppliedState
-    items: list[_Item]
+    items: list[T]
     after: int | None
     """Where the next page begins, if there may be one."""
     newest: int | None
@@ -35,25 +33,25 @@ class Page(Generic[_Item]):
     """Changes when the server restarts."""
 
 
-def page_of(
-    answer: pb.ListTicketsResponse | pb.ListWaitersResponse, items: list[_Item]
-) -> Page[_Item]:
+def page_of[T: pb.Ticket | pb.Waiter](
+    answer: pb.ListTicketsResponse | pb.ListWaitersResponse, items: list[T]
+) -> Page[T]:
     """Return a page with the chosen `items` of an answer."""
     after = answer.next_after if answer.HasField("next_after") else None
     newest = answer.newest if answer.HasField("newest") else None
     return Page(answer.state, items, after, newest, answer.run_id)
 
 
-class Listing(Generic[_Item]):
+class Listing[T: pb.Ticket | pb.Waiter]:
     """The items that existed when the first page was made, all from one run of one server."""
 
-    def __init__(self, page: Callable[[int, int], Page[_Item]]) -> None:
+    def __init__(self, page: Callable[[int, int], Page[T]]) -> None:
         """`page` fetches a page, given its `after` and its limit."""
         self._page = page
         self._run_id: int | None = None
         self._newest: int | None = None
 
-    def collect(self, after: int = 0, wanted: int = sys.maxsize) -> Page[_Item]:
+    def collect(self, after: int = 0, wanted: int = sys.maxsize) -> Page[T]:
         """Fetch pages until there are enough items or no more pages.
 
         The state is that of the first of these pages.
@@ -66,7 +64,7 @@ class Listing(Generic[_Item]):
             whole.after = more.after
         return whole
 
-    def _fetch(self, after: int, wanted: int, resume: int | None) -> Page[_Item]:
+    def _fetch(self, after: int, wanted: int, resume: int | None) -> Page[T]:
         """`resume` is where the part that the caller already has ends, if it has one."""
         try:
             page = self._page(after, min(wanted, PAGE_MAX))
@@ -90,12 +88,12 @@ def _number(item: pb.Ticket | pb.Waiter) -> int:
     return item.token if isinstance(item, pb.Ticket) else item.joined
 
 
-def print_list(
+def print_list[T: pb.Ticket | pb.Waiter](
     options: Namespace,
-    page: Callable[[int, int], Page[_Item]],
+    page: Callable[[int, int], Page[T]],
     plural: str,
-    table: Callable[[Sequence[_Item], bool], str],
-    fields: Callable[[_Item], object],
+    table: Callable[[Sequence[T], bool], str],
+    fields: Callable[[T], object],
 ) -> str:
     """Print a list in parts of `PAGE_MAX` items, and return its end.
 
@@ -128,8 +126,8 @@ def print_list(
     return f"end of the list of {count} {plural}\n" if is_long else ""
 
 
-def _json_part(
-    part: Page[_Item], is_first: bool, plural: str, fields: Callable[[_Item], object]
+def _json_part[T: pb.Ticket | pb.Waiter](
+    part: Page[T], is_first: bool, plural: str, fields: Callable[[T], object]
 ) -> str:
     def nested(value: object, depth: int) -> str:
         return indent(tables.as_json(value), "  " * depth).strip()

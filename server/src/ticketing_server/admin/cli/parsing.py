@@ -3,7 +3,6 @@
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from ticketing_server.admin.cli.errors import USAGE, AdminError
 from ticketing_server.admin.cli.token_lead import TOKENS_ABOVE_MAX
@@ -12,18 +11,14 @@ from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
 from ticketing_server.settings.as_written import repaired, stray_directory, trimmed, unexpanded
 from ticketing_server.settings.values import count, parse_duration_ms, parse_path
 
-_Value = TypeVar("_Value")
 
-
-def value(
-    takes: str, parse: Callable[[str], _Value], *, trims: bool = True
-) -> Callable[[str], _Value]:
+def value[T](takes: str, parse: Callable[[str], T], *, trims: bool = True) -> Callable[[str], T]:
     """Return a parser to pass as the `type` argument of `add_argument`.
 
     `takes` describes the allowed values in error messages.
     """
 
-    def read(text: str) -> _Value:
+    def read(text: str) -> T:
         try:
             return parse(trimmed(text) if trims else text)
         except ValueError as error:

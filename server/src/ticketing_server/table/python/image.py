@@ -17,7 +17,7 @@ from heapq import merge
 from itertools import chain, islice
 from operator import attrgetter
 from struct import Struct
-from typing import Any, TypeVar
+from typing import Any
 
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION, Limits
@@ -27,8 +27,6 @@ from ticketing_server.table.link import Link
 from ticketing_server.table.python.holders import Lease, Ticket, new_ticket
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.queues import AFTER_ALL, ENDED, SharedWaiter, Waiter
-
-_Table = TypeVar("_Table", bound=LockTable)
 
 _LIMITS = (
     "connections",
@@ -172,7 +170,7 @@ def _tickets(tickets: Iterable[Ticket], has_limits: bool) -> bytes:
     return bytes(image)
 
 
-def load(kind: type[_Table], image: bytes) -> _Table:
+def load[T: LockTable](kind: type[T], image: bytes) -> T:
     """Deserialise a lock table of the given class. Raise ValueError if `image` is invalid."""
     return _Loader(image).load(kind)
 
@@ -228,7 +226,7 @@ class _Loader:
         The key is (term, connection number, client id).
         """
 
-    def load(self, kind: type[_Table]) -> _Table:
+    def load[T: LockTable](self, kind: type[T]) -> T:
         (version,) = self._take(_BYTE)
         if not 1 <= version <= TABLE_VERSION:
             raise self._error(f"version must be 1 to {TABLE_VERSION} (got {version})")
