@@ -58,7 +58,7 @@ class Outcome:
         return f"at least {int(self.seconds + 1e-3)}" if self.is_ongoing else f"{self.seconds:.1f}"
 
 
-Outcomes = Mapping[Trial, Outcome]
+type Outcomes = Mapping[Trial, Outcome]
 
 
 def as_json(outcomes: Outcomes) -> list[dict[str, Any]]:

@@ -10,7 +10,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-Round = dict[str, dict[str, Any]]
+type Round = dict[str, dict[str, Any]]
 OURS = "ticketing"
 BEST = "the best peer"
 """As `Figure.peer`, this stands for the other side whose median is best."""

@@ -19,7 +19,7 @@ from measure.servers import Running
 from measure.table import span
 
 RATIO_MAX = 1.03
-Job = dict[str, str | float]
+type Job = dict[str, str | float]
 JOBS: dict[str, Job] = {
     "50 × 64": {"job": "pairs"},
     "50 × 64, contended": {"job": "contended"},
@@ -32,7 +32,7 @@ HEAD = (
     "| --- | --- | --- | --- | --- | --- |",
 )
 
-Start = Callable[[], AbstractContextManager[Running]]
+type Start = Callable[[], AbstractContextManager[Running]]
 
 
 def compare(plan: Plan, checkout: Path) -> Iterator[str]:

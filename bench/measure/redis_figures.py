@@ -20,7 +20,7 @@ from measure.figure import (
 )
 from measure.servers import Running
 
-Start = Callable[[Plan], AbstractContextManager[Running]]
+type Start = Callable[[Plan], AbstractContextManager[Running]]
 
 
 def _beside_redis(plan: Plan, start: Start, in_flight: int) -> Iterator[Round]:

@@ -17,8 +17,8 @@ from measure.figure import (
     server_cpu_us,
 )
 
-Value = Callable[[dict[str, Any]], float]
-Cell = Callable[[Result], str]
+type Value = Callable[[dict[str, Any]], float]
+type Cell = Callable[[Result], str]
 NONE = "–"
 TIE = ", a tie"
 

@@ -19,10 +19,10 @@ GRANTED = struct.Struct(">BHQQI")
 RELEASED = struct.Struct(">BHQ")
 
 #: A function that takes an op, a request id and a token, and returns the reply as bytes.
-Answer = Callable[[int, int, int], bytes]
+type Answer = Callable[[int, int, int], bytes]
 
 #: The role of the server and the address of the leader, as sent in a welcome.
-Welcome = tuple[int, str]
+type Welcome = tuple[int, str]
 
 
 def honest(op: int, request_id: int, token: int) -> bytes:

@@ -29,7 +29,7 @@ REQUIRED = (
 """The fewest values with which the chart renders. Later options override them."""
 WRITABLE = "/var/lib/ticketing"
 SOCKETS = "/run/ticketing"
-Document = dict[str, Any]
+type Document = dict[str, Any]
 
 
 def helm(*arguments: str) -> subprocess.CompletedProcess[str]:

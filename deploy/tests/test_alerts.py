@@ -11,7 +11,7 @@ from containers import DEPLOY
 pytestmark = pytest.mark.skipif(
     shutil.which("promtool") is None, reason="no promtool in PATH (Debian: prometheus)"
 )
-Series = dict[str, str]
+type Series = dict[str, str]
 """The values of each series, in promtool's notation, with a sample per minute."""
 ZERO, ONE, GONE = "0x20", "1x20", "1 1 stale"
 

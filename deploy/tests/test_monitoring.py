@@ -25,8 +25,8 @@ pytestmark = pytest.mark.xdist_group("monitoring")
 MONITORING = DEPLOY / "monitoring"
 METRIC = re.compile(r"(?<![\w:])((?:ticketing|process)_\w+)(?:\{([^}]*)\})?")
 MATCHER = re.compile(r'(\w+)(=~?)"([^"]*)"')
-Labels = dict[str, str]
-Exported = dict[str, list[Labels]]
+type Labels = dict[str, str]
+type Exported = dict[str, list[Labels]]
 
 
 def rules() -> Iterator[dict[str, Any]]:

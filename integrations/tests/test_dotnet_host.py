@@ -35,8 +35,8 @@ PROJECT = """\
 FIVE = [f"five/{number}" for number in range(5)]
 LOST = "TicketingException: the ticket for"
 
-Start = Callable[..., Instance]
-Revoke = Callable[[str], None]
+type Start = Callable[..., Instance]
+type Revoke = Callable[[str], None]
 
 
 def build(folder: Path) -> None:

@@ -21,7 +21,7 @@ TOKEN = 1885625444907089921
 """As a floating-point number, it equals the tokens that follow it."""
 PAGE = page_recipe()
 SQL = ("postgresql", "mysql", "sqlite")
-Job = Callable[[Any], Work]
+type Job = Callable[[Any], Work]
 
 
 @dataclass(frozen=True)

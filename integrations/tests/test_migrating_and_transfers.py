@@ -26,8 +26,8 @@ from tools.builds.environments import ROOT
 from tools.testing.code_blocks import named_block
 
 pytestmark = pytest.mark.xdist_group("migrating")
-Process = subprocess.Popen[str]
-Edit = tuple[str, str]
+type Process = subprocess.Popen[str]
+type Edit = tuple[str, str]
 FENCING = page_recipe()
 OLD_LOCK = "lock:accounts:1"
 DEPLOYS = [("old", "both"), ("both", "new"), ("new", "both"), ("both", "old")]

@@ -29,7 +29,7 @@ SIDEKIQ = ["bundle", "exec", "sidekiq", "--concurrency", "3"]
     r"Before Sidekiq ([\d.]+), write `(.*?)` in place of `(.*?)`", PAGE
 )
 DEFAULT_LEASE_S = 30
-Process = subprocess.Popen[bytes]
+type Process = subprocess.Popen[bytes]
 eventually = partial(polling.eventually, wait_s=PATIENCE_S, every_s=0.2)
 """Rails is slow to start, and some conditions start a process."""
 

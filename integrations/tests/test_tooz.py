@@ -23,7 +23,7 @@ from ticketing_server.testing import ServerProcess, ServerThread, free_ports, ma
 from tooz import coordination
 from tooz.tests import test_coordination as upstream
 
-Start = Callable[..., Any]
+type Start = Callable[..., Any]
 WORKER = """
     import tooz
     from page import report, start_coordinator

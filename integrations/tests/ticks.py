@@ -58,7 +58,7 @@ RECONNECT_S = 5 * TIME_SCALE
 STALL_S = 0.5
 EARLY_S = 0.25  # A timer may fire just before its tick.
 _LINE = re.compile(r"start ([1-9]\d*) (\d+)|end ([1-9]\d*)")
-Span = tuple[float, float]
+type Span = tuple[float, float]
 
 
 @dataclass(frozen=True)

@@ -21,9 +21,9 @@ from ticketing_server.storage.records import Mark
 from ticketing_server.storage.store import Opened, Sizes
 from ticketing_sim.node_view import RaftView, ReplicaView
 
-_Calls = list[tuple[str, tuple[Any, ...]]]
+type _Calls = list[tuple[str, tuple[Any, ...]]]
 """The calls to a `NodeIo`, as names and arguments."""
-_Values = tuple[object, ...]
+type _Values = tuple[object, ...]
 
 RAFT_STATE: list[str]
 """The attributes of a Python `Raft` whose counterparts `Raft.state` returns."""

@@ -16,7 +16,7 @@ from ticketing_spec.check import (
 from ticketing_spec.model import SPEC_DIR, build_spec, read_toml
 
 DATA, RAW = read_toml(SPEC_DIR / "ticketing.toml")
-Raw = dict[str, Any]
+type Raw = dict[str, Any]
 
 
 def problems(change: Callable[[Raw], None]) -> list[str]:

@@ -15,7 +15,7 @@ from ticketing_spec.model import SPEC_DIR, Spec
 from ticketing_spec.vectors import Vector, malformed_vectors, preamble_vectors, valid_vectors
 
 LUA = SPEC_DIR / "dist" / "ticketing.lua"
-Dissect = Callable[..., list[dict[str, list[str]]]]
+type Dissect = Callable[..., list[dict[str, list[str]]]]
 
 
 @pytest.fixture

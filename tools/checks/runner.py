@@ -29,7 +29,7 @@ SKIPPED_EXIT = 77
 """The exit code of a command that can't run on this machine, as in Automake and CTest."""
 REPORTS = "{reports}"
 """In a command or a variable, this stands for the folder that takes the part's test reports."""
-Command = Sequence[str]
+type Command = Sequence[str]
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ import griffe
 
 from tools.release.accepted_breaks import BREAK_PREFIX, EXIT_BREAKS
 
-Member = griffe.Object | griffe.Alias
+type Member = griffe.Object | griffe.Alias
 NO_CONSTANTS = ("__version__", "__slots__", "__exit__")
 """Attributes that look public, but whose values no program relies on."""
 

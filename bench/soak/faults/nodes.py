@@ -29,7 +29,7 @@ POLL_S = 0.25
 #: What both programs print if a thread or a task fails, even if the process survives.
 CRASH_TEXTS = ("panicked at", "Traceback (most recent call last)")
 
-Pages = Mapping[int, Mapping[str, Any]]
+type Pages = Mapping[int, Mapping[str, Any]]
 """The part `node` of each slot's /status."""
 
 

@@ -23,9 +23,9 @@ from verbs import Fields, Unsupported, Verbs, error_answer
 
 CLOSE_SECONDS = 2.0
 RESET_SECONDS = 5.0
-Answer = tuple[str, Fields]
-Verb = Coroutine[Any, Any, Fields | None]
-Call = concurrent.futures.Future[Answer]
+type Answer = tuple[str, Fields]
+type Verb = Coroutine[Any, Any, Fields | None]
+type Call = concurrent.futures.Future[Answer]
 
 
 def parse_item(text: str) -> int | bytes | str:

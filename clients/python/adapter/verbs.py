@@ -16,7 +16,7 @@ from ticketing._wire import constants_gen as constants
 from ticketing._wire import handshake
 from ticketing._wire.frames import Malformed
 
-Fields = dict[str, Any]
+type Fields = dict[str, Any]
 
 FEATURES = [
     "async",

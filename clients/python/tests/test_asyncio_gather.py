@@ -18,7 +18,7 @@ from waiting import LONG, UNIT, assert_empty
 
 SHORT = 0.05 * UNIT
 
-Run = Callable[..., Any]
+type Run = Callable[..., Any]
 
 each_task_factory = pytest.mark.parametrize(
     "factory", [None, asyncio.eager_task_factory], ids=["lazy", "eager"]

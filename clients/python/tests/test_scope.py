@@ -34,8 +34,8 @@ class Locks:
             await self.client.close()
 
 
-Scenario = Callable[[Locks], Coroutine[Any, Any, None]]
-Play = Callable[[Scenario], list[str]]
+type Scenario = Callable[[Locks], Coroutine[Any, Any, None]]
+type Play = Callable[[Scenario], list[str]]
 
 
 @pytest.fixture(params=["real", "fake"])

@@ -35,8 +35,8 @@ from waiting import LONG, assert_empty
 from tools.testing.scripted_server import ScriptedServer, read_frame
 
 SECRET = "the secret of these tests"
-Found = dict[str, Any]
-Check = Callable[..., tuple[int, Found]]
+type Found = dict[str, Any]
+type Check = Callable[..., tuple[int, Found]]
 
 
 @pytest.fixture

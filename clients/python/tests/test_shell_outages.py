@@ -22,7 +22,7 @@ from ticketing_server.testing import ServerProcess, ServerThread, make_certifica
 from waiting import LONG, UNIT
 
 OLD, NEW = "the-old-secret-is-long-enough", "the-new-secret-is-long-enough"
-Rotate = Callable[[], None]
+type Rotate = Callable[[], None]
 
 
 @pytest.mark.slow

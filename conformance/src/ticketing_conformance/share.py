@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Iterable
 
-Share = tuple[int, int]
+type Share = tuple[int, int]
 """Share K of N, counted from 1."""
 WHOLE: Share = (1, 1)
 

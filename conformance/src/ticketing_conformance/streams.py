@@ -16,7 +16,7 @@ from ticketing_spec.codec import Malformed, decode, decode_preamble
 HEADER_BYTES = 3
 GREETING_BYTES = 26
 
-Fields = dict[str, int | bytes | list[bytes]]
+type Fields = dict[str, int | bytes | list[bytes]]
 
 
 @cache

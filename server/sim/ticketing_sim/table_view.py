@@ -9,7 +9,7 @@ ATTACHED = "attached"
 HELD_BACK = "held back"
 DETACHED = "detached"
 
-Owner = tuple[bytes, bytes, tuple[bytes, ...]]
+type Owner = tuple[bytes, bytes, tuple[bytes, ...]]
 """An acquire request's client id, request id and keys."""
 
 

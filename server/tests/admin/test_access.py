@@ -27,7 +27,7 @@ from ticketing_server.web.metrics import ServerState
 from tests.admin.admin_client import SERVICE, Caller, Serving, calling, serving
 
 SECRET = "a-secret-of-administration"
-Body = Callable[[Serving], Coroutine[Any, Any, None]]
+type Body = Callable[[Serving], Coroutine[Any, Any, None]]
 
 
 def run(body: Body, env: dict[str, str] | None = None, **settings: str) -> None:

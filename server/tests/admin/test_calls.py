@@ -22,7 +22,7 @@ LOOPS: dict[str, Callable[[Coroutine[Any, Any, None]], None]] = {
     "asyncio": asyncio.run,
     "uvloop": uvloop.run,
 }
-Body = Callable[[Serving, Caller], Coroutine[Any, Any, None]]
+type Body = Callable[[Serving, Caller], Coroutine[Any, Any, None]]
 
 
 def run(body: Body, *, loop: str = "asyncio", unix: Path | None = None, **settings: str) -> None:

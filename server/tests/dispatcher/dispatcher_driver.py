@@ -22,7 +22,7 @@ SECOND = 1_000_000_000
 FOREVER = 0xFFFFFFFF
 FIRST_TOKEN = 1 << 40
 
-Frame = tuple[str, dict[str, Any]]
+type Frame = tuple[str, dict[str, Any]]
 
 defers_requests = pytest.mark.parametrize("each_table", ["python"], indirect=True)
 """Limits a test to the Python table, because the compiled table never defers a request."""

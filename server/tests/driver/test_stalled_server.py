@@ -22,7 +22,7 @@ from ticketing_server.testing import make_certificates
 from tests.dispatcher.dispatcher_driver import MS, SECOND, Driver, Peered
 from tests.driver.loop_server import LOCAL, Client, Serving, connect
 
-Run = Callable[[Awaitable[None]], None]
+type Run = Callable[[Awaitable[None]], None]
 STALL_NS = 100 * SECOND
 SILENCE_NS = c.SILENCE_KEEPALIVES * Limits().keepalive_s * SECOND
 ALLOWED_NS = {

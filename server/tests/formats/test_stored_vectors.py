@@ -204,7 +204,8 @@ def test_image(name: str, table_type: type[Table]) -> None:
 def test_the_image_and_checksum_after_the_vectors_entries(table_type: type[Table]) -> None:
     noop, settings = VECTORS["noop/typical"]
     runs = VECTORS["batch/every-run"][1]["runs"]
-    replica, replies = Replica(table_type), Replies()
+    replica = Replica(table_type)
+    replies: Replies = []
     replica.apply(Entry(index=1, term=4, kind=NOOP, stamp=7, payload=noop))
     batch = codec.encode(FORMATS, "batch", {"runs": runs[:4]})
     replica.apply(Entry(index=2, term=4, kind=BATCH, stamp=9, payload=batch), replies=replies)

@@ -13,7 +13,7 @@ from ticketing_server.peers import frames
 
 from tests.programs.servers import Cluster, Server
 
-Carry = Callable[[int, int, frames.Frame], Iterable[tuple[float, frames.Frame]]]
+type Carry = Callable[[int, int, frames.Frame], Iterable[tuple[float, frames.Frame]]]
 """Takes the slots of the sender and the receiver, and a frame. Returns what arrives instead, each
 frame with its delay in seconds. A frame never overtakes an earlier one."""
 

@@ -29,7 +29,7 @@ from tests.raft.raft_network import Violation
 from tests.raft.raft_scenario import SCENARIOS, rewritten
 from tests.raft.random_faults import run_seed
 
-Patch = Callable[[pytest.MonkeyPatch], None]
+type Patch = Callable[[pytest.MonkeyPatch], None]
 
 
 def acks_before_the_sync(patch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ OVERTAKEN = "a waiter was overtaken"
 FORGOTTEN = "a waiter could be granted, but the table has nothing to do"
 _READER = 0xFFFF
 
-Owner = tuple[bytes, bytes, tuple[bytes, ...]]
+type Owner = tuple[bytes, bytes, tuple[bytes, ...]]
 
 
 class Place(NamedTuple):

@@ -48,7 +48,7 @@ HEAD = GET.replace(b"GET", b"HEAD")
 PAGE = GET.replace(b"/healthz", b"/metrics")
 
 
-OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
+type OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])

@@ -4,7 +4,7 @@ import struct
 from collections.abc import Sequence
 from pathlib import Path
 
-Segments = Sequence[tuple[str, bytes]]
+type Segments = Sequence[tuple[str, bytes]]
 """(sender, payload) pairs in the order sent. The sender is "client" or "server"."""
 
 SYN, ACK, PSH = 0x02, 0x10, 0x08

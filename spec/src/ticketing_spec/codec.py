@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from ticketing_spec.model import HEADER_BYTES, HOLDER_FIELDS, HOLDER_FIXED_BYTES, Field, Frame, Spec
 
-Value = int | bytes | list[bytes]
-Fields = Mapping[str, Value | Sequence[bytes]]
+type Value = int | bytes | list[bytes]
+type Fields = Mapping[str, Value | Sequence[bytes]]
 
 LAYERS = ("stream", "frame", "body", "request", "state")
 

@@ -13,7 +13,7 @@ SEED = bytes(range(16))
 SERVER_NONCE = bytes(range(0xA0, 0xB0))
 CLIENT_ID = 0x0123456789ABCDEF
 TOKEN = 1_832_000_000_000 << 20
-Fields = dict[str, Value]
+type Fields = dict[str, Value]
 
 
 def example(spec: Spec, name: str) -> list[str]:

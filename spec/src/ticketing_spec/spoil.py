@@ -11,7 +11,7 @@ from ticketing_spec.codec import Holder, Value, encode_holders
 from ticketing_spec.model import Field, Frame, Spec
 from ticketing_spec.samples import typical_fields
 
-Spoilt = Iterator[tuple[str, str, bytes]]
+type Spoilt = Iterator[tuple[str, str, bytes]]
 STRAY_BYTE = b"\xff"
 
 

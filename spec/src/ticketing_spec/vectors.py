@@ -17,7 +17,7 @@ from ticketing_spec.samples import (
 )
 from ticketing_spec.spoil import SPOILERS, decode_any, field_bytes, raw_frame
 
-Fields = dict[str, Value]
+type Fields = dict[str, Value]
 
 
 @dataclass(frozen=True)

@@ -9,8 +9,8 @@ INTEGER_MAX = 2**64 - 1
 # The minimum length at which a string of identical bytes is run-length encoded.
 RUN_BYTES_MIN = 24
 
-Item = int | bytes | str
-Value = Item | list[Item]
+type Item = int | bytes | str
+type Value = Item | list[Item]
 
 _NAME = re.compile(r"[a-z][a-z0-9_]*")
 _INTEGER = re.compile(r"-?(0|[1-9][0-9]*)")

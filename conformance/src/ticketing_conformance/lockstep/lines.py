@@ -7,7 +7,7 @@ NS_PER_MS = 1_000_000
 START_NS = 1_000_000 * NS_PER_MS
 """The time at which each trace begins."""
 
-Effect = Sequence[str]
+type Effect = Sequence[str]
 """The words of one thing that a core did, such as `done 3 ticket 101`."""
 
 

@@ -7,7 +7,7 @@ from ticketing_server.testing import ServerBroken
 from ticketing_conformance.peers.real_server import RealServer
 
 POOLED_FLAGS_MAX = 3
-_Key = tuple[tuple[str, ...], tuple[tuple[str, str], ...], str]
+type _Key = tuple[tuple[str, ...], tuple[tuple[str, str], ...], str]
 
 
 class ServerPool:

@@ -13,7 +13,7 @@ _TITLE_WIDTH_MAX = 30
 _GAP = "  "
 _COLOURS = {"failed": "1;31", "missing": "1;33", "passed": "32"}
 
-_Paint = Callable[[str, str], str]
+type _Paint = Callable[[str, str], str]
 
 
 def console(report: Report, folder: Path, *, colour: bool = False) -> str:

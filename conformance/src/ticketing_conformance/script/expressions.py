@@ -9,7 +9,7 @@ from typing import Any
 from ticketing_conformance.adapters.values import BadLine, Item, Value, parse_item
 from ticketing_conformance.script.cases import Field
 
-Variables = Mapping[str, Any]
+type Variables = Mapping[str, Any]
 
 _OPERATIONS: dict[type[ast.operator], Callable[[Any, Any], Any]] = {
     ast.Add: operator.add,

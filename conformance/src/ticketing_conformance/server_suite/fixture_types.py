@@ -6,6 +6,6 @@ from ticketing_conformance.server_suite.raw import RawClient
 from ticketing_conformance.server_suite.raw_v3 import RawV3Client
 from ticketing_conformance.server_suite.servers import StartedServer
 
-Connect = Callable[..., RawClient]
-ConnectV3 = Callable[..., RawV3Client]
-StartServer = Callable[..., StartedServer]
+type Connect = Callable[..., RawClient]
+type ConnectV3 = Callable[..., RawV3Client]
+type StartServer = Callable[..., StartedServer]

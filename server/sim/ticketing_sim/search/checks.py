@@ -21,7 +21,7 @@ class Committed(NamedTuple):
     voters: frozenset[int]
 
 
-Fact = Elected | Committed
+type Fact = Elected | Committed
 
 
 class Terms(NamedTuple):

@@ -17,12 +17,12 @@ STATES_MAX = 10_000_000
 SECONDS_MAX = 900
 _STATES_PER_LOOK = 1_000
 
-State = tuple[tuple[Node, ...], tuple[Packet, ...], frozenset[Fact], frozenset[Kind]]
+type State = tuple[tuple[Node, ...], tuple[Packet, ...], frozenset[Fact], frozenset[Kind]]
 """The nodes, the messages that arrive next or never, what has happened, and the spent events.
 
 It is a plain tuple because the search makes millions.
 """
-Step = Move | Packet | None
+type Step = Move | Packet | None
 """A node's move, the loss of a message, or the passing of time."""
 
 

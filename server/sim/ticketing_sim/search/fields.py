@@ -30,7 +30,7 @@ class Shift(NamedTuple):
     """The number of the last synced write, which becomes number 0."""
 
 
-Rule = Callable[[Any, Shift], object]
+type Rule = Callable[[Any, Shift], object]
 
 
 def _kept(value: object, _shift: Shift) -> object:

@@ -13,7 +13,7 @@ from ticketing_server.protocol.auth import Secrets
 from ticketing_server.table.interface import Table
 
 NOBODY = Usage("", 0)
-_Use = tuple[bytes, bytes] | None
+type _Use = tuple[bytes, bytes] | None
 """The client id and key of a ticket or waiter, or None for work that found neither."""
 
 

@@ -7,7 +7,7 @@ from ticketing_server.settings import hints
 from ticketing_server.settings.load import SettingsError
 from ticketing_server.settings.table import Settings
 
-LoopFactory = Callable[[], asyncio.AbstractEventLoop]
+type LoopFactory = Callable[[], asyncio.AbstractEventLoop]
 
 
 def loop_factory(settings: Settings) -> LoopFactory:

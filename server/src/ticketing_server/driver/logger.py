@@ -34,8 +34,8 @@ _HIDDEN = re.compile(
 _AMBIGUOUS = re.compile(r"\A | \Z|\\(?=x[0-9a-fA-F]{2})")
 _ENDS_A_FIELD = re.compile(r'"|\\(?!x[0-9a-f]{2})')
 
-Item = str | bytes | int
-Value = Item | float | bool | None | tuple[Item, ...]
+type Item = str | bytes | int
+type Value = Item | float | bool | tuple[Item, ...] | None
 
 
 def escape(value: bytes | str) -> str:

@@ -28,7 +28,7 @@ _DIFFER = (
     " --restart-grace and --tokens-above; see 'Replicas differ' in the troubleshooting guide"
 )
 
-LogEvent = Callable[[str, str, dict[str, Any], str], None]
+type LogEvent = Callable[[str, str, dict[str, Any], str], None]
 """A function that writes an event to the log. Its arguments are the event's level, name, fields and
 text."""
 

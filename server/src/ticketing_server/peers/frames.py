@@ -23,7 +23,7 @@ from ticketing_server.raft.messages import (
     VoteRequest,
 )
 
-PeerMessage = Message | Found
+type PeerMessage = Message | Found
 
 HELLO = formats.FRAME_HELLO
 PROOF = formats.FRAME_PROOF

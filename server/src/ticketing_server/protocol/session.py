@@ -156,7 +156,7 @@ class ClientSession(Protocol):
         """
 
 
-SessionFactory = Callable[[bytes, ModeAndSlot], ClientSession]
+type SessionFactory = Callable[[bytes, ModeAndSlot], ClientSession]
 """A function that creates a session from random bytes and the server's mode and slot."""
 
 

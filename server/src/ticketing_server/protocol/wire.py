@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 
 from ticketing_server.protocol import constants_gen as c
 
-Command = tuple[int, bytes, bytes, Any]
+type Command = tuple[int, bytes, bytes, Any]
 """A parsed request: (op, request id, operand, tail).
 
 `operand` is the 8 bytes after the request id. `tail` is usually a key. In a multi-key request it is
@@ -53,7 +53,7 @@ HELLO_FIXED = 61
 HELLO_MIN = HELLO_FIXED + c.LABEL_BYTES_MIN
 HELLO_MAX = HELLO_FIXED + c.LABEL_BYTES_MAX
 
-_Bounds = dict[int, tuple[str, int, int]]
+type _Bounds = dict[int, tuple[str, int, int]]
 _BOUNDS_OF_4: _Bounds = {
     c.OP_HELLO: ("hello", HELLO_MIN, HELLO_MAX),
     c.OP_ACQUIRE: ("acquire", ONE_KEY_MIN, ONE_KEY_MAX),

@@ -90,7 +90,7 @@ class Mark(NamedTuple):
         return len(file) == self.file_bytes and crc32(file) == self.file_crc
 
 
-Record = Entry | HardState | tuple[int, Mark]
+type Record = Entry | HardState | tuple[int, Mark]
 """A decoded record.
 
 A snapshot `Mark` is paired with its record type, `MARK` or `INSTALL`.

@@ -48,7 +48,7 @@ _CONNECT = Struct(">8s?")
 RUN_BYTES = _RUN.size
 """The size of an encoded `TurnRun` header, in bytes."""
 
-Run = tuple[Link, Sequence[Command]]
+type Run = tuple[Link, Sequence[Command]]
 """A run in parsed form only."""
 
 

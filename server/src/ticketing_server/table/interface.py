@@ -31,9 +31,9 @@ If deadlines remain, up to half as much again is spent on those that affect wait
 left for the next batch.
 """
 
-Replies = list[tuple[int, bytes]]
+type Replies = list[tuple[int, bytes]]
 """Version 4 or 5 frames to send, as (connection number, data) pairs."""
-WaiterState = Literal["attached", "held_back", "detached"]
+type WaiterState = Literal["attached", "held_back", "detached"]
 
 
 class TicketRecord(NamedTuple):

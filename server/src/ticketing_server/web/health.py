@@ -5,7 +5,7 @@ from typing import Literal
 from ticketing_server.cluster.values import ClusterStatus
 from ticketing_server.web.metrics import ServerState
 
-Level = Literal["good", "warning", "bad"]
+type Level = Literal["good", "warning", "bad"]
 LAG_MAX_S = 0.1
 
 

@@ -62,7 +62,7 @@ class Response:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-Answer = Response | Coroutine[Any, Any, Response]
+type Answer = Response | Coroutine[Any, Any, Response]
 """A response, or a coroutine that produces one."""
 
 

@@ -33,7 +33,7 @@ VARIABLE = {"TICKETING_ADMIN_SECRET": SECRET}
 
 
 PROTO = "Content-Type: application/proto"
-Start = Callable[..., Server]
+type Start = Callable[..., Server]
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from tests.programs.admin_tool import Tool
 NODE = 7
 CLUSTER = Configuration(b"c" * 16, ((0, NODE), (1, 8), (2, 9)), slots=3)
 FOUNDING = Entry(index=1, term=1, kind=FOUND, stamp=5, payload=encode_founding(CLUSTER))
-Capture = pytest.CaptureFixture[str]
+type Capture = pytest.CaptureFixture[str]
 
 
 def numbers() -> Iterator[int]:

@@ -33,8 +33,8 @@ pytestmark = [
 MIB = 2**20
 MILLION = 1_000_000
 CAP = ("sh", "-c", f'ulimit -v {128 * 1024} && exec "$0" "$@"')
-Start = Callable[..., Server]
-Connect = Callable[[Server], PlainClient]
+type Start = Callable[..., Server]
+type Connect = Callable[[Server], PlainClient]
 
 
 @pytest.fixture

@@ -69,7 +69,7 @@ class Teams:
         return {name: gauge[name] for name in ("secret-file", "access-file")}
 
 
-Start = Callable[..., Teams]
+type Start = Callable[..., Teams]
 
 
 def overload(client: PlainClient, key: bytes) -> None:

@@ -21,7 +21,7 @@ from tests.programs.tls.certificate_maker import certificates_of
 
 pytestmark = pytest.mark.slow_in_python
 
-Run = Callable[..., subprocess.CompletedProcess[str]]
+type Run = Callable[..., subprocess.CompletedProcess[str]]
 CHECK = ("--check", "--listen=127.0.0.1:0")
 REVOCATION_LIST = "contains a revocation list, which the server ignores"
 

@@ -28,7 +28,7 @@ pytestmark = [
 ]
 
 IMAGE = ROOT / "deploy" / "Dockerfile.ticketingd"
-Start = Callable[..., Server]
+type Start = Callable[..., Server]
 NODE = {
     "TICKETING_CLUSTER": ",".join(f"n{slot}:1/n{slot}:2" for slot in range(5)),
     "TICKETING_SLOT": "0",

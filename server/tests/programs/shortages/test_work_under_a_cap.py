@@ -23,7 +23,7 @@ PYTHON_CAP_MIB = 384
 """The Python server reserves most of this for its process and its admin port."""
 REQUEST_IDS = count(1)
 
-Leak = Callable[[Server], None]
+type Leak = Callable[[Server], None]
 
 
 def capped(program: list[str], size_mib: int) -> list[str]:

@@ -16,7 +16,7 @@ FILES = {
     "client_trusts": "{other}",
 }
 ED25519_AND_ED448 = bytes.fromhex("08070808")
-Case = dict[str, str]
+type Case = dict[str, str]
 
 
 def is_ed448_enabled() -> bool:

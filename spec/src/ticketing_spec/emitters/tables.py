@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from ticketing_spec.emitters import c, csharp, go, java, javascript, python, ruby, rust
 from ticketing_spec.model import Spec
 
-Emit = Callable[[Spec, str], str]
+type Emit = Callable[[Spec, str], str]
 
 
 @dataclass(frozen=True)

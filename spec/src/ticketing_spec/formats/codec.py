@@ -14,7 +14,7 @@ from zlib import crc32
 from ticketing_spec.codec import Malformed
 from ticketing_spec.formats.model import NUMBERS, REST, Field, Formats
 
-Values = dict[str, Any]
+type Values = dict[str, Any]
 VERSION = "table_version"
 """The field that decides which of the later fields exist."""
 

@@ -9,7 +9,7 @@ MS = 1_000_000
 READER = 0xFFFF
 """The limit of a reader, which tolerates any number of holders."""
 
-Keys = tuple[bytes, ...]
+type Keys = tuple[bytes, ...]
 
 
 @dataclass(frozen=True)

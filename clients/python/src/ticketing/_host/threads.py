@@ -49,7 +49,7 @@ class _ThreadMarker:
     """An object that lives as long as one thread. A thread's id won't do, as ids are reused."""
 
 
-Owner = weakref.ref[_ThreadMarker]
+type Owner = weakref.ref[_ThreadMarker]
 """Stands for a thread. Calling it returns None once the thread has ended."""
 
 _this_thread = native("_thread", "_local")()

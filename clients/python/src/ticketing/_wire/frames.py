@@ -11,7 +11,7 @@ from ticketing._wire import constants_gen as c
 HEADER = Struct(">BH")
 HEADER_BYTES = HEADER.size
 
-WireHolder = tuple[int, int, int, str]
+type WireHolder = tuple[int, int, int, str]
 """An entry of a `holders` frame: its token, limit, remaining milliseconds and label."""
 
 

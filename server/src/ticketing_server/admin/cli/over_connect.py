@@ -30,7 +30,7 @@ _ENVELOPE = struct.Struct("!BI")
 _END_OF_STREAM = 2
 _MESSAGE_BYTES_MAX = 4 << 20
 """The same limit as gRPC's."""
-_Endpoint = tuple[socket.AddressFamily, Any]
+type _Endpoint = tuple[socket.AddressFamily, Any]
 
 
 class _NoAnswer(AdminError):

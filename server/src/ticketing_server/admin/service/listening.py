@@ -8,7 +8,7 @@ import os
 import re
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import grpc
 import grpc.aio
@@ -30,9 +30,8 @@ from ticketing_server.settings.secrets import Secret
 from ticketing_server.settings.table import Settings, TlsFiles
 from ticketing_server.settings.tls import TlsReloader, read_for_grpc
 
-if TYPE_CHECKING:
-    _Context = grpc.aio.ServicerContext[Any, Any]
-    _Handler = grpc.RpcMethodHandler[Any, Any]
+type _Context = grpc.aio.ServicerContext[Any, Any]
+type _Handler = grpc.RpcMethodHandler[Any, Any]
 
 SERVICE = pb.DESCRIPTOR.services_by_name["Admin"]
 _READY_INTERVAL_S = 0.5

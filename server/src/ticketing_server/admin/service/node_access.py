@@ -10,7 +10,7 @@ from ticketing_server.raft.state import FOLLOWER, LEADER
 if TYPE_CHECKING:
     from ticketing_server.driver.node_driver import NodeDriver
 
-_Role = Literal["alone", "leader", "follower", "candidate", "learner"]
+type _Role = Literal["alone", "leader", "follower", "candidate", "learner"]
 _NO_LEADER_YET = (
     "this node hasn't caught up with a leader since it started, so its backup could lack tickets;"
     " wait, or use another node. Use `recover` only if a majority of the nodes is lost for good"

@@ -23,7 +23,7 @@ TIMEOUT_S = c.HANDSHAKE_TIMEOUT_MS / 1000
 _BEGUN_PER_TURN_MAX = 64
 _HANG_UP_CHECKS_PER_TURN = 256
 
-Turn = asyncio.Future[None]
+type Turn = asyncio.Future[None]
 """A connection's turn to begin its handshake."""
 
 

@@ -60,7 +60,7 @@ class _Call(NamedTuple):
     done: Callable[[], None] | None
 
 
-_Job = _Write | _Call | None
+type _Job = _Write | _Call | None
 
 
 class Writer:

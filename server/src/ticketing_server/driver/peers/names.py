@@ -16,7 +16,7 @@ SLOW_S = 1.0
 AWAITED_S = 10.0
 """How long the first look-up keeps a node from being ready. A silent name server costs 5 s."""
 
-_Answer = tuple[str, ...] | str
+type _Answer = tuple[str, ...] | str
 """The IP addresses, or the reason why there are none."""
 
 
