@@ -1,4 +1,4 @@
-"""Tests that tools such as pydantic can evaluate the annotations of every public name."""
+"""Tests that mocks, FastAPI and pydantic can evaluate the annotations of every public name."""
 
 import subprocess
 import sys
@@ -33,6 +33,10 @@ for value in itertools.chain(present, itertools.starmap(getattr, later)):
     for one in annotated(value):
         if one.__module__.startswith("ticketing"):
             typing.get_type_hints(one)
+            # A mock with a spec also reads the signatures of private methods.
+            methods = inspect.getmembers_static(one, inspect.isfunction)
+            for function in [one] if inspect.isfunction(one) else dict(methods).values():
+                inspect.signature(function)
             checked.add(one)
 
 import ticketing
