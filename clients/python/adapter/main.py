@@ -8,7 +8,6 @@ single step, on the main thread or on a worker thread.
 import ast
 import asyncio
 import concurrent.futures
-import gc
 import logging
 import os
 import re
@@ -53,12 +52,8 @@ def show(value: Any) -> str:
 
 def is_waiting(thread: threading.Thread) -> bool:
     """Return whether a thread has submitted its call to the client, or has exited."""
-    # CPython 3.11 can deadlock or crash if it collects garbage while it makes an object for
-    # another thread's frame, as both of these lines do.
-    gc.disable()
     frame = sys._current_frames().get(thread.ident or 0)
     caller = frame.f_back if frame else None
-    gc.enable()
     # A `scope` command may have acquired its ticket already and be sleeping inside the `with`
     # block.
     if frame is None or frame.f_code.co_name == "sleep_in_body":

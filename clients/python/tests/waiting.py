@@ -28,8 +28,7 @@ def run(
         async with asyncio.timeout(4 * LONG):
             return await main(*args)
 
-    with asyncio.Runner(loop_factory=loop_factory) as runner:
-        return runner.run(bounded())
+    return asyncio.run(bounded(), loop_factory=loop_factory)
 
 
 def revoke(server: ServerThread, key: str, token: int) -> None:

@@ -57,12 +57,7 @@ def on_loop(request: pytest.FixtureRequest) -> OnLoop:
     if request.param == "asyncio":
         return asyncio.run
     uvloop = pytest.importorskip("uvloop", reason="uvloop is not installed")
-
-    def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            return runner.run(coroutine)
-
-    return run
+    return lambda coroutine: asyncio.run(coroutine, loop_factory=uvloop.new_event_loop)
 
 
 class TestConnection:

@@ -203,12 +203,12 @@ def _failure(result: Result) -> str:
         f"<pre>{escape(result.reason)}</pre>",
     ]
     if result.transcript:
-        parts.append(f"<h2>Steps</h2><pre>{escape(chr(10).join(result.transcript))}</pre>")
+        parts.append(f"<h2>Steps</h2><pre>{escape('\n'.join(result.transcript))}</pre>")
     for stream in result.streams:
         way = "client to server" if stream.direction == "up" else "server to client"
         title = f"{stream.name}, connection {stream.connection}, {way}"
         parts.append(f"<h2>{escape(title)}</h2>{stream_table(stream)}")
     if result.log:
-        parts.append(f"<h2>Log of the adapter</h2><pre>{escape(chr(10).join(result.log))}</pre>")
+        parts.append(f"<h2>Log of the adapter</h2><pre>{escape('\n'.join(result.log))}</pre>")
     parts.append('<p><a href="index.html">All results</a></p>')
     return page(f"{result.id} with {result.column}", "".join(parts))

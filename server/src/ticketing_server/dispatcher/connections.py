@@ -42,14 +42,8 @@ class State(enum.Enum):
     """The connection has ended. Its last frame follows the replies that it is owed."""
 
 
-# Looking up a member of an enum is slow in Python 3.11, and some checks run for every read.
-GREETED, DENIED, OPEN, PAUSED, ENDING = (
-    State.GREETED,
-    State.DENIED,
-    State.OPEN,
-    State.PAUSED,
-    State.ENDING,
-)
+# Looking up a member of an enum is slow, and some checks run for every read.
+GREETED, DENIED, OPEN, PAUSED, ENDING = State
 
 
 class Connection:

@@ -1,7 +1,5 @@
 """Parses URLs and server addresses."""
 
-# Annotations are evaluated in this module, because NamedTuple would compile postponed ones.
-
 import re
 from typing import NamedTuple
 
