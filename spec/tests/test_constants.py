@@ -91,7 +91,7 @@ def test_rust(tmp_path: Path) -> None:
         "    assert_eq!(client_body_bytes(OP_ACQUIRE), Some((17, 144)));\n"
         '    assert_eq!(error(ERROR_TAKEN_OVER).unwrap().0, "taken_over");\n}\n'
     )
-    run([rustc, "--edition", "2021", "-D", "warnings", "-o", "program", "main.rs"], tmp_path)
+    run([rustc, "--edition", "2024", "-D", "warnings", "-o", "program", "main.rs"], tmp_path)
     run([str(tmp_path / "program")], tmp_path)
 
 

@@ -5,7 +5,6 @@ use crate::core::requests::RequestKey;
 use crate::core::Command;
 use crate::driver::Driver;
 use crate::errors::Error;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -21,7 +21,7 @@ use crate::transport::{connection_error, describe_io_error, Transport};
 use crate::warnings::{has_subscriber, write_to_stderr};
 use exit::RuntimeGuard;
 use std::collections::BTreeMap;
-use std::future::{poll_fn, Future};
+use std::future::poll_fn;
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};

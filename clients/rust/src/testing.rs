@@ -18,7 +18,6 @@ use crate::wire::constants_gen::{
 };
 use crate::wire::replies::HolderEntry;
 use std::collections::HashMap;
-use std::future::IntoFuture;
 use std::sync::Arc;
 
 /// How long every lease lasts at least, because a fake has no timer to renew one.

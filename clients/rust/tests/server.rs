@@ -5,7 +5,6 @@ mod log;
 mod support;
 
 use std::collections::HashSet;
-use std::future::IntoFuture;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

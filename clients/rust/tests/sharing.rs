@@ -2,7 +2,6 @@
 
 mod support;
 
-use std::future::IntoFuture;
 use std::time::Duration;
 use support::Server;
 use ticketing::{blocking, Builder, FakeClient, Kind, Result};

@@ -3,7 +3,7 @@
 
 mod support;
 
-use std::future::{poll_fn, Future, IntoFuture};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use std::thread::sleep;

@@ -42,7 +42,7 @@ impl Times {
 /// Runs one measurement, and returns its line of results without the client's name.
 async fn round<F>(callers: usize, caller: impl Fn(String) -> F) -> Result<String, Failure>
 where
-    F: std::future::Future<Output = Result<Vec<Instant>, Failure>> + Send + 'static,
+    F: Future<Output = Result<Vec<Instant>, Failure>> + Send + 'static,
 {
     let (began, cpu) = (Instant::now(), cpu_us());
     let tasks: Vec<_> = (0..callers)

@@ -14,7 +14,6 @@ mod verbs;
 
 use lines::{parse, show, Answer, Fields};
 use std::collections::HashMap;
-use std::future::Future;
 use std::io::{BufRead, Write};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

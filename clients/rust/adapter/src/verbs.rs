@@ -159,7 +159,7 @@ impl Verbs {
                 .with("client", ticketing::VERSION)
                 .with(
                     "runtime",
-                    concat!("edition2021-", env!("CARGO_PKG_VERSION")),
+                    concat!("edition2024-", env!("CARGO_PKG_VERSION")),
                 )
                 .with("features", FEATURES)
                 .with("digest", SPEC_DIGEST)),

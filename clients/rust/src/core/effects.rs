@@ -88,7 +88,7 @@ struct LossState {
 
 impl LossCell {
     /// Records the loss and returns the wakers of the tasks that are waiting for it.
-    pub(crate) fn settle(&self, loss: Error) -> impl Iterator<Item = Waker> {
+    pub(crate) fn settle(&self, loss: Error) -> impl Iterator<Item = Waker> + use<> {
         let mut state = lock(&self.0);
         state.loss = Some(loss);
         std::mem::take(&mut state.wakers).into_values()

@@ -497,7 +497,7 @@ impl HeldKeys {
     }
 
     /// Returns the tokens of the tickets that hold this key, or another with the same hash.
-    fn candidates(&self, key: &[u8]) -> impl Iterator<Item = u64> + '_ {
+    fn candidates(&self, key: &[u8]) -> impl Iterator<Item = u64> {
         let hash = self.hasher.hash_one(key);
         self.hashes_and_tokens
             .range((hash, 0)..=(hash, u64::MAX))

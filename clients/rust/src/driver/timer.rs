@@ -6,7 +6,7 @@ use crate::clock::now_ns;
 use crate::core::deadlines::NEVER;
 use crate::core::requests::NS_PER_MS;
 use crate::core::Core;
-use std::future::{poll_fn, Future};
+use std::future::poll_fn;
 use std::io;
 use std::sync::{mpsc, Arc};
 use std::task::{Poll, Waker};

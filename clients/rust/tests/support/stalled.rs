@@ -1,7 +1,7 @@
 //! Loses tickets while their runtime is blocked.
 
 use super::{patience, Server};
-use std::future::{poll_fn, Future, IntoFuture};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 use ticketing::{Builder, Error, LostReason};

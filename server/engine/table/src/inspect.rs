@@ -16,7 +16,7 @@ fn field(number: u64) -> [u8; 4] {
 impl Table {
     /// Return how many tickets hold the key in `cell`, which may be `NONE`, and those with a token
     /// above `after`, in order.
-    pub fn holders_of(&self, cell: u32, after: u64) -> (usize, impl Iterator<Item = u32> + '_) {
+    pub fn holders_of(&self, cell: u32, after: u64) -> (usize, impl Iterator<Item = u32>) {
         let oldest = self.holder(cell);
         let shared = self.holders_with(oldest).map(|holders| &holders.tickets);
         let count = shared.map_or(usize::from(oldest != NONE), |tickets| tickets.len());

@@ -52,7 +52,7 @@ impl Ordered {
     }
 
     /// Iterate over the items whose order is greater than `order`.
-    pub fn after(&self, order: u64) -> impl Iterator<Item = u32> + '_ {
+    pub fn after(&self, order: u64) -> impl Iterator<Item = u32> {
         let head = self
             .head
             .iter()

@@ -298,7 +298,7 @@ impl Queue {
     }
 
     /// Iterate over the attached waiters whose sequence numbers are greater than `joined`.
-    pub fn attached_after(&self, joined: u64) -> impl Iterator<Item = u32> + '_ {
+    pub fn attached_after(&self, joined: u64) -> impl Iterator<Item = u32> {
         self.line.after(joined)
     }
 

@@ -78,7 +78,7 @@ impl Table {
     }
 
     /// Iterate over the stuck tickets with a token above `after`, in order.
-    pub fn stuck(&self, after: u64) -> impl Iterator<Item = Stuck> + '_ {
+    pub fn stuck(&self, after: u64) -> impl Iterator<Item = Stuck> {
         self.watch
             .suspects
             .range((Excluded(after), Unbounded))

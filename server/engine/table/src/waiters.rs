@@ -38,7 +38,7 @@ impl Table {
     }
 
     /// Return the waiters with this client id and request id.
-    pub fn waiters_of(&self, client: u64, request_id: u64) -> impl Iterator<Item = u32> + '_ {
+    pub fn waiters_of(&self, client: u64, request_id: u64) -> impl Iterator<Item = u32> {
         std::iter::successors(self.waiting.first((client, request_id)), |&number| {
             let next = self.waiters[number].next_of_request;
             (next != NONE).then_some(next)

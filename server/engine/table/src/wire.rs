@@ -72,7 +72,7 @@ impl Command {
     }
 
     /// Iterate over the keys that the request names.
-    pub fn keys<'a>(&self, payload: &'a [u8]) -> impl Iterator<Item = &'a [u8]> + Clone {
+    pub fn keys<'a>(&self, payload: &'a [u8]) -> impl Iterator<Item = &'a [u8]> + Clone + use<'a> {
         let tail = self.tail(payload);
         const EMPTY_SET: &[u8] = &[0];
         let (one, set) = match self.op {

@@ -262,7 +262,7 @@ fn connections<S>(page: &mut Page, dispatcher: &Dispatcher<S, impl Mode>, totals
     page.metric(m::ERRORS_TOTAL).by("code", errors);
     page.metric(m::CONNECTIONS);
     for (&(version, transport, language), count) in
-        counters.welcomed.iter().filter(|(_, &count)| count > 0)
+        counters.welcomed.iter().filter(|&(_, &count)| count > 0)
     {
         page.sample(
             "",

@@ -15,7 +15,7 @@ mod peer_vectors;
 
 /// Yield `valid` with up to three bytes changed, inserted or removed. The sequence is always the
 /// same.
-fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> + '_ {
+fn mutations(valid: &[u8], count: usize) -> impl Iterator<Item = Vec<u8>> {
     let mut state = 1_u64;
     let mut draw = move |end: usize| {
         state = state

@@ -31,7 +31,7 @@ impl TurnRun {
     }
 
     /// Return the requests in a run of `FRAMES`, each with its place in `body`.
-    pub fn commands(&self) -> impl Iterator<Item = (Command, std::ops::Range<usize>)> + '_ {
+    pub fn commands(&self) -> impl Iterator<Item = (Command, std::ops::Range<usize>)> {
         let mut at = 0;
         std::iter::from_fn(move || loop {
             match wire::frame(&self.body, at, self.body.len(), true) {

@@ -208,7 +208,7 @@ impl NodeState {
     }
 
     /// Return the voters other than this node, in ascending order.
-    pub fn other_voters(&self) -> impl Iterator<Item = u64> + Clone + '_ {
+    pub fn other_voters(&self) -> impl Iterator<Item = u64> + Clone {
         self.history
             .voters()
             .iter()

@@ -66,7 +66,7 @@ impl<'a> Segment<'a> {
     }
 
     /// Return the start of each window, from the last one to the first.
-    fn windows_backwards(&self) -> impl Iterator<Item = usize> {
+    fn windows_backwards(&self) -> impl Iterator<Item = usize> + use<> {
         (0..self.size).step_by(WINDOW_BYTES).rev()
     }
 

@@ -16,12 +16,12 @@ unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         USED.set(USED.get().saturating_add_unsigned(layout.size()));
         PEAK.set(PEAK.get().max(USED.get()));
-        System.alloc(layout)
+        unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         USED.set(USED.get().saturating_sub_unsigned(layout.size()));
-        System.dealloc(pointer, layout);
+        unsafe { System.dealloc(pointer, layout) };
     }
 }
 

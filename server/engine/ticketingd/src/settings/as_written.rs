@@ -64,7 +64,7 @@ pub fn check_expanded(path: &str) -> Result<(), String> {
 }
 
 /// Find a leading `~`, and each `$NAME` or `${NAME}`.
-fn shell_words(path: &str) -> impl Iterator<Item = Range<usize>> + '_ {
+fn shell_words(path: &str) -> impl Iterator<Item = Range<usize>> {
     let variables = path.match_indices('$').filter_map(|(at, _)| {
         let braces = usize::from(path[at + 1..].starts_with('{'));
         let name = &path[at + 1 + braces..];

@@ -186,7 +186,7 @@ impl Settings {
     }
 
     /// Return a warning for each file with a secret or a private key that is open to all users.
-    fn public_files(&self) -> impl Iterator<Item = String> + '_ {
+    fn public_files(&self) -> impl Iterator<Item = String> {
         let cluster = self.cluster.as_ref();
         let secrets = [
             self.access.secret_file.as_ref(),

@@ -180,7 +180,7 @@ impl Watcher {
     }
 
     /// Return the names of the files that are watched.
-    pub fn files(&self) -> impl Iterator<Item = &'static str> + '_ {
+    pub fn files(&self) -> impl Iterator<Item = &'static str> {
         let access = ACCESS_FILES
             .into_iter()
             .zip(self.is_file)
