@@ -1,8 +1,8 @@
 //! Futures that represent calls to the client's core.
 
+use crate::core::Command;
 use crate::core::effects::{Call, Outcome};
 use crate::core::requests::RequestKey;
-use crate::core::Command;
 use crate::driver::Driver;
 use crate::errors::Error;
 use std::pin::Pin;

@@ -4,7 +4,7 @@
 /// Returns the time in nanoseconds since an arbitrary starting point.
 #[cfg(unix)]
 pub(crate) fn now_ns() -> i64 {
-    use rustix::time::{clock_gettime, ClockId};
+    use rustix::time::{ClockId, clock_gettime};
     // On Linux and macOS, `Instant` stops while the machine is suspended. CLOCK_MONOTONIC also
     // stops on Linux, but keeps running on macOS.
     #[cfg(any(target_os = "linux", target_os = "android"))]

@@ -3,7 +3,7 @@
 use crate::core::effects::lock;
 use crate::errors::LostReason;
 use std::collections::VecDeque;
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -198,9 +198,11 @@ mod tests {
             address: number.to_string(),
         };
         assert!((0..WAITING_MAX).all(|number| queue.push(event(number)).is_none()));
-        assert!(queue
-            .push(event(WAITING_MAX))
-            .is_some_and(|warning| warning.contains("65536 events are")));
+        assert!(
+            queue
+                .push(event(WAITING_MAX))
+                .is_some_and(|warning| warning.contains("65536 events are"))
+        );
         assert!(
             queue.push(event(WAITING_MAX)).is_none(),
             "one warning is enough"

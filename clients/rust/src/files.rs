@@ -174,9 +174,11 @@ mod tests {
                 (content, fault.is_some()),
                 "{warning:?}"
             );
-            assert!(warning
-                .unwrap_or_default()
-                .contains(fault.unwrap_or_default()));
+            assert!(
+                warning
+                    .unwrap_or_default()
+                    .contains(fault.unwrap_or_default())
+            );
         };
         write(0, b"\xff");
         expect("ab", Some("rubbish"));

@@ -31,7 +31,7 @@ pub use errors::{Error, Kind, LostReason, Result};
 pub use events::Event;
 pub use holders::{Holder, Inspection};
 pub use options::Builder;
-pub use testing::{fake_ticket, FakeClient};
+pub use testing::{FakeClient, fake_ticket};
 pub use ticket::{Lost, Ticket, TicketRef};
 #[cfg(feature = "tls-no-provider")]
 pub use tls::Tls;

@@ -3,10 +3,10 @@
 use crate::blocking;
 use crate::call::ClientGuard;
 use crate::client::Client;
-use crate::core::arguments::{quoted, AcquireOptions};
+use crate::core::arguments::{AcquireOptions, quoted};
 use crate::core::effects::Value;
 use crate::core::labels::make_label;
-use crate::core::requests::{Request, RequestKey, NS_PER_MS};
+use crate::core::requests::{NS_PER_MS, Request, RequestKey};
 use crate::core::{Core, Settings};
 use crate::driver::Driver;
 use crate::errors::{Error, Kind, LostReason};

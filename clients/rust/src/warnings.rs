@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 use std::fmt;
-use tracing::subscriber::NoSubscriber;
 use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
 
 /// Returns whether this thread has a `tracing` subscriber, whatever that subscriber filters.
 pub(crate) fn has_subscriber() -> bool {
@@ -54,7 +54,7 @@ pub(crate) fn write_to_stderr(text: &str) {
 /// default, but some restore it, and a library's host may be written in another language.
 #[cfg(unix)]
 fn accepts_a_line(stream: impl std::os::fd::AsFd) -> bool {
-    use rustix::event::{poll, PollFd, PollFlags, Timespec};
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
     let mut polled = [PollFd::new(&stream, PollFlags::OUT)];
     // Any event will do, because macOS reports NVAL for some terminals.
     poll(&mut polled, Some(&Timespec::default())) == Ok(1)

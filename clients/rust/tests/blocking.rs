@@ -2,10 +2,10 @@
 
 mod support;
 
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use support::Server;
-use ticketing::{blocking, Builder, FakeClient, Kind};
+use ticketing::{Builder, FakeClient, Kind, blocking};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -8,8 +8,8 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
-use support::{patience, units, Server};
-use ticketing::{blocking, Client};
+use support::{Server, patience, units};
+use ticketing::{Client, blocking};
 use tokio::runtime::Builder;
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -4,12 +4,12 @@
 mod log;
 mod support;
 
-use std::sync::{mpsc, Mutex};
+use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 use support::stalled::expect_losses;
 use support::watchdog::Watchdog;
-use support::{patience, units, Server};
-use ticketing::{blocking, Client, Kind};
+use support::{Server, patience, units};
+use ticketing::{Client, Kind, blocking};
 use tokio::runtime::Builder;
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -5,8 +5,8 @@ mod support;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use support::{counts, patience, Server};
-use ticketing::{blocking, Client, Kind};
+use support::{Server, counts, patience};
+use ticketing::{Client, Kind, blocking};
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "this system has no /proc")]

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::{patience, Folder, Server};
+use support::{Folder, Server, patience};
 use ticketing::{Client, Kind, Ticket};
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ mod support;
 
 use std::time::Duration;
 use support::Server;
-use ticketing::{blocking, Builder, FakeClient, Kind, Result};
+use ticketing::{Builder, FakeClient, Kind, Result, blocking};
 
 fn refuses_wrong_limits(client: &blocking::Client) {
     for (acquire, cause) in [

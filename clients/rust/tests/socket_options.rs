@@ -28,11 +28,13 @@ fn refused_socket_options_do_not_fail_the_connection() {
     let (server, folder) = (Server::start(), Folder::new());
     let (source, library) = (folder.file("refusal.c"), folder.file("refusal.so"));
     std::fs::write(&source, REFUSAL).unwrap();
-    assert!(Command::new("cc")
-        .args(["-shared", "-fPIC", "-o", &library, &source])
-        .status()
-        .unwrap()
-        .success());
+    assert!(
+        Command::new("cc")
+            .args(["-shared", "-fPIC", "-o", &library, &source])
+            .status()
+            .unwrap()
+            .success()
+    );
     let mut again = Command::new(std::env::current_exe().unwrap());
     let ended = again
         .env("LD_PRELOAD", library)

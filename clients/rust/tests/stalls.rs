@@ -9,7 +9,7 @@ use std::task::Poll;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use support::stalled::expect_losses;
-use support::{patience, units, Server};
+use support::{Server, patience, units};
 use ticketing::{Client, Result};
 use tokio::runtime::{Builder, Runtime};
 

@@ -10,9 +10,9 @@ use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 use support::watchdog::Watchdog;
-use support::{units, Server};
+use support::{Server, units};
 use ticketing::wire::constants_gen::{OP_RELEASE, REPLY_GRANTED};
-use ticketing::{blocking, Client, FakeClient, Result};
+use ticketing::{Client, FakeClient, Result, blocking};
 
 const URL_VARIABLE: &str = "TEST_STDERR_URL";
 const NO_SERVER: &str = "ticketing://unused";

@@ -3,8 +3,8 @@
 mod support;
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake};
 use std::time::Duration;
 use support::watchdog::Watchdog;
@@ -100,9 +100,11 @@ fn a_loss_wakes_current_watchers_and_stale_wakers_are_freed() {
     let (ticket, lose) = ticketing::fake_ticket(1, ["k"]);
     let watch = |lost: &mut Lost| {
         let woken = Arc::new(Woken(AtomicBool::new(false)));
-        assert!(Pin::new(lost)
-            .poll(&mut Context::from_waker(&woken.clone().into()))
-            .is_pending());
+        assert!(
+            Pin::new(lost)
+                .poll(&mut Context::from_waker(&woken.clone().into()))
+                .is_pending()
+        );
         woken
     };
     let (mut moved, mut other) = (ticket.lost(), ticket.lost());

@@ -6,12 +6,12 @@
 mod log;
 mod support;
 
-use rustls::server::Acceptor;
 use rustls::NamedGroup;
+use rustls::server::Acceptor;
 use std::process::Command;
 use std::sync::mpsc;
 use support::stalled::expect_losses;
-use support::{patience, Folder, Server};
+use support::{Folder, Server, patience};
 use ticketing::{Client, Kind, Tls};
 use tokio_rustls::LazyConfigAcceptor;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use ticketing::wire::constants_gen::CLIENT_MAC_BYTES;
-use ticketing::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
+use ticketing::wire::handshake::{Greeting, Hello, Welcome, client_nonce};
 use ticketing::wire::replies::{
-    check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, Reply,
+    Reply, check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders,
 };
-use ticketing::wire::{malformed, requests, Malformed};
+use ticketing::wire::{Malformed, malformed, requests};
 
 /// One test vector, as an ordered list of field names and values.
 type Stanza = Vec<(String, String)>;

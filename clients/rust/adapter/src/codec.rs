@@ -2,17 +2,17 @@
 //! hashes.
 
 use crate::lines::{Answer, Fields};
-use crate::verbs::{bad_command, Done};
+use crate::verbs::{Done, bad_command};
 use std::ops::Range;
 use ticketing::wire::constants_gen::{
     CLIENT_MAC_BYTES, REPLY_CANCELLED, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED,
     REPLY_HOLDERS, REPLY_LEADER, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED,
     REPLY_TIMED_OUT, REPLY_WELCOME,
 };
-use ticketing::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
+use ticketing::wire::handshake::{Greeting, Hello, Welcome, client_nonce};
 use ticketing::wire::replies::{
-    check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, HolderEntry,
-    Reply,
+    HolderEntry, Reply, check_drop_reason, check_error_code, check_welcome, frame_size,
+    parse_holders,
 };
 use ticketing::wire::{malformed, requests};
 

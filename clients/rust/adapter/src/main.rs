@@ -12,7 +12,7 @@ mod log;
 mod options;
 mod verbs;
 
-use lines::{parse, show, Answer, Fields};
+use lines::{Answer, Fields, parse, show};
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
 use std::pin::Pin;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout, Instant};
+use tokio::time::{Instant, sleep, timeout};
 use verbs::{Api, Verbs};
 
 type Verb = Pin<Box<dyn Future<Output = Answer> + Send>>;

@@ -1,7 +1,7 @@
 //! Turns the fields of a harness command into the options of a client or a call.
 
 use crate::lines::Fields;
-use crate::verbs::{bad_command, Failure};
+use crate::verbs::{Failure, bad_command};
 use std::time::Duration;
 use ticketing::{Builder, Client};
 

@@ -1,20 +1,19 @@
 //! Implements the harness commands for both of the client's public APIs, async and blocking.
 
+use crate::Verb;
 use crate::codec::{do_decode, do_encode, do_mac, do_nonce, do_proof};
 use crate::lines::{Answer, Fields, Item};
 use crate::options::{builder_of, duration, limit_fits};
-use crate::Verb;
 use std::collections::HashMap;
 use std::io::Write;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use ticketing::wire::constants_gen::{HOLDER_LIMIT_SHARED, SPEC_DIGEST};
 use ticketing::wire::Malformed;
-use ticketing::{blocking, Client, Error, Holder, Kind, Lost, Ticket, TicketRef};
+use ticketing::wire::constants_gen::{HOLDER_LIMIT_SHARED, SPEC_DIGEST};
+use ticketing::{Client, Error, Holder, Kind, Lost, Ticket, TicketRef, blocking};
 
-const FEATURES: &str =
-    "async,sync,detach,async:cancel,async:cancel_after,scope,async:scope_cancel,background,\
+const FEATURES: &str = "async,sync,detach,async:cancel,async:cancel_after,scope,async:scope_cancel,background,\
                         renewal,events,forget,slow_hook,tls,mtls,unix,ipv6,fractional,contend";
 const ACQUIRING: &str =
     "key keys lease_ms lease_ns wait_ms wait_ns auto_extend limit shared try text";

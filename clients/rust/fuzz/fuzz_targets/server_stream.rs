@@ -10,7 +10,7 @@ use ticketing::wire::constants_gen::{
 };
 use ticketing::wire::handshake::Greeting;
 use ticketing::wire::replies::{
-    check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders, Reply,
+    Reply, check_drop_reason, check_error_code, check_welcome, frame_size, parse_holders,
 };
 
 fuzz_target!(|data: &[u8]| {

@@ -1,10 +1,10 @@
 //! Converts between the core's values and the words of lines and answers.
 
+use crate::core::Settings;
 use crate::core::arguments::AcquireOptions;
 use crate::core::rounds::Attempt;
 use crate::core::tickets::State;
 use crate::core::urls::Endpoint;
-use crate::core::Settings;
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::DEFAULT_PORT;
 use std::fmt::Write;

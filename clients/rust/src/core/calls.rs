@@ -1,11 +1,11 @@
 //! Starts API calls by validating their arguments and building their requests.
 
-use super::arguments::{parse_reference, wire_set, AcquireOptions, EXCLUSIVE};
+use super::Core;
+use super::arguments::{AcquireOptions, EXCLUSIVE, parse_reference, wire_set};
 use super::deadlines::Owner;
 use super::effects::Call;
-use super::requests::{Purpose, Request, RequestKey, NS_PER_MS};
+use super::requests::{NS_PER_MS, Purpose, Request, RequestKey};
 use super::tickets::TicketKey;
-use super::Core;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
     CLIENT_WAIT_WARNING_MS, HOLDER_LIMIT_SHARED, OP_ACQUIRE, OP_ACQUIRE_LIMITED, OP_ACQUIRE_SET,
@@ -60,12 +60,12 @@ impl Core {
                 options,
             } => return self.acquire(keys, limit, options, call, now_ns).map(Some),
             Command::Adopt { reference, options } => {
-                return self.adopt(&reference, options, call, now_ns).map(Some)
+                return self.adopt(&reference, options, call, now_ns).map(Some);
             }
             Command::Inspect { key } => return self.inspect(key, call, now_ns).map(Some),
             Command::Ping => return self.ping(call, now_ns).map(Some),
             Command::Extend { ticket, lease_ms } => {
-                return Ok(Some(self.extend(ticket, lease_ms, call, now_ns)))
+                return Ok(Some(self.extend(ticket, lease_ms, call, now_ns)));
             }
         }
         Ok(None)

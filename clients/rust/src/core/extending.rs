@@ -1,11 +1,11 @@
 //! Lease extension and ticket hand-over.
 
+use super::Core;
 use super::arguments::{format_reference, quoted};
 use super::effects::{Call, Value};
 use super::ending::duration;
-use super::requests::{Purpose, Request, RequestKey, NS_PER_MS};
+use super::requests::{NS_PER_MS, Purpose, Request, RequestKey};
 use super::tickets::{State, TicketKey};
-use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{CLIENT_EXTEND_RETRY_MS, OP_EXTEND};

@@ -1,21 +1,21 @@
 //! Handles the handshake (greeting, hello and welcome) and other connection-level frames.
 
 use super::arguments::sanitised;
-use super::link::{LinkContext, LinkEvent, LinkState, KEEPALIVE_ECHO};
+use super::link::{KEEPALIVE_ECHO, LinkContext, LinkEvent, LinkState};
 use super::outbox::OutItem;
 use super::replies::describe_error;
 use super::requests::NS_PER_MS;
 use super::silence::Silence;
-use super::urls::{parse_address, Endpoint};
+use super::urls::{Endpoint, parse_address};
 use super::{ProtocolError, Settings};
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
-    error, CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES,
+    CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES,
     GREETING_BYTES, PROTOCOL_VERSION, REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME,
-    ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN,
+    ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN, error,
 };
-use crate::wire::handshake::{client_nonce, Greeting, Hello, Welcome};
-use crate::wire::replies::{check_error_code, check_welcome, frame_size, Reply};
+use crate::wire::handshake::{Greeting, Hello, Welcome, client_nonce};
+use crate::wire::replies::{Reply, check_error_code, check_welcome, frame_size};
 
 /// TLS record types. If the first byte received is one of these values, the server is using TLS.
 const TLS_RECORDS: [u8; 2] = [0x15, 0x16];

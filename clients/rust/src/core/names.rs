@@ -1,6 +1,6 @@
 //! Remembers the addresses of host names, so that a failover doesn't need the name server.
 
-use super::deadlines::{Alarm, Deadlines, Owner, NEVER};
+use super::deadlines::{Alarm, Deadlines, NEVER, Owner};
 use super::effects::Effect;
 use super::requests::NS_PER_MS;
 use super::rounds::Attempt;

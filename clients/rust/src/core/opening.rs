@@ -1,8 +1,8 @@
 //! Opens the first connection, and handles later disconnects and reconnects.
 
-use super::effects::Call;
-use super::requests::{RequestKey, NS_PER_MS};
 use super::Core;
+use super::effects::Call;
+use super::requests::{NS_PER_MS, RequestKey};
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{ERROR_AUTH_FAILED, ERROR_BAD_FRAME, ERROR_TAKEN_OVER};

@@ -1,7 +1,7 @@
 //! The queue of frames waiting to be written.
 
-use super::requests::RequestKey;
 use super::Core;
+use super::requests::RequestKey;
 
 /// An item waiting to be written: a request or a connection-level frame.
 pub(crate) enum OutItem {

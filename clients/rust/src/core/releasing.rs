@@ -1,11 +1,11 @@
 //! Releases tickets.
 
+use super::Core;
 use super::arguments::quoted;
 use super::effects::{Call, Effect, Value};
 use super::ending::duration;
-use super::requests::{Request, RequestKey, NS_PER_MS};
+use super::requests::{NS_PER_MS, Request, RequestKey};
 use super::tickets::{Release, State, TicketKey};
-use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{CLIENT_RELEASE_BOUND_MS_MIN, OP_RELEASE};

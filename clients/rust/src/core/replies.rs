@@ -2,18 +2,18 @@
 
 use super::arguments::{quoted, sanitised};
 use super::effects::Value;
-use super::requests::{Purpose, RequestKey, ACQUIRES, ANY};
+use super::requests::{ACQUIRES, ANY, Purpose, RequestKey};
 use super::{Core, ProtocolError};
 use crate::errors::{Error, Kind, LostReason};
 use crate::holders::{Holder, Inspection};
 use crate::wire::constants_gen::{
-    error, DROP_LEASE_OVER, DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG,
+    DROP_LEASE_OVER, DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG,
     ERROR_NOT_SERVING, ERROR_UPGRADE_PENDING, OP_CANCEL, OP_EXTEND, OP_INSPECT, OP_PING,
     OP_RELEASE, REPLY_CANCELLED, REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED,
     REPLY_HOLDERS, REPLY_NOT_HELD, REPLY_OVERLOADED, REPLY_PING, REPLY_RELEASED, REPLY_TIMED_OUT,
-    WAIT_MS_TRY,
+    WAIT_MS_TRY, error,
 };
-use crate::wire::replies::{check_drop_reason, parse_holders, Reply};
+use crate::wire::replies::{Reply, check_drop_reason, parse_holders};
 use std::time::Duration;
 use tracing::Level;
 
@@ -65,7 +65,7 @@ impl Core {
                 return Err(ProtocolError::new(format!(
                     "unexpected frame {} after the handshake",
                     char::from(op)
-                )))
+                )));
             }
         }
         Ok(false)

@@ -1,5 +1,6 @@
 //! Asks other nodes who leads, while the client keeps its connection to a silent leader.
 
+use super::ProtocolError;
 use super::deadlines::{Alarm, Owner};
 use super::effects::Effect;
 use super::handshake::{Handshake, Welcomed};
@@ -7,13 +8,12 @@ use super::link::{Link, LinkContext, LinkEvent};
 use super::requests::NS_PER_MS;
 use super::rounds::Rounds;
 use super::urls::Endpoint;
-use super::ProtocolError;
 use crate::errors::Error;
 use crate::wire::constants_gen::{
     CLIENT_CONNECT_TIMEOUT_SEVERAL_MS, CLIENT_HANDSHAKE_TIMEOUT_MS, MODE_CLUSTER, REPLY_WELCOME,
     ROLE_FOLLOWER, ROLE_LEADER,
 };
-use crate::wire::replies::{frame_size, Reply};
+use crate::wire::replies::{Reply, frame_size};
 
 /// Makes one short connection after another, until it finds a new leader or is stopped.
 #[derive(Default)]
@@ -168,7 +168,7 @@ impl LinkContext<'_> {
                     .or_else(|| asked.cloned());
             }
             ROLE_FOLLOWER if is_ours && welcome.leader != link.welcome.leader => {
-                return welcome.leader
+                return welcome.leader;
             }
             ROLE_FOLLOWER if is_ours => {
                 self.close_scout();

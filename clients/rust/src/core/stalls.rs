@@ -1,10 +1,10 @@
 //! Keeps time in which the client could not run out of its timeouts. Leases, renewals and pings
 //! count all time, as the server does.
 
+use super::Core;
 use super::deadlines::Owner;
 use super::link::LinkState;
-use super::requests::{RequestKey, NS_PER_MS, NS_PER_S};
-use super::Core;
+use super::requests::{NS_PER_MS, NS_PER_S, RequestKey};
 
 /// The maximum time between checks of the clock. A limit is needed because timers may stop while
 /// the machine is suspended, whereas leases keep counting down.

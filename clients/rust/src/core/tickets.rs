@@ -1,13 +1,13 @@
 //! Creates tickets, tracks their expiry and handles their loss.
 
+use super::Core;
 use super::arguments::quoted;
-use super::deadlines::{Alarm, Owner, NEVER};
+use super::deadlines::{Alarm, NEVER, Owner};
 use super::effects::{Call, Effect, Grant, LossCell, Value};
 use super::ending::duration;
 use super::expiry_cause::ExpiryCause;
-use super::requests::{Purpose, RequestKey, NS_PER_MS, NS_PER_S};
+use super::requests::{NS_PER_MS, NS_PER_S, Purpose, RequestKey};
 use super::slab::Key;
-use super::Core;
 use crate::errors::{Error, Kind, LostReason};
 use crate::events::Event;
 use crate::wire::constants_gen::{

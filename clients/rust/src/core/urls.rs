@@ -5,8 +5,7 @@ use crate::wire::constants_gen::DEFAULT_PORT;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-const URL_FORMS: &str =
-    "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS) or ticketing+unix:///path";
+const URL_FORMS: &str = "ticketing://host:port, ticketing://host:port,host:port, ticketings://host:port (TLS) or ticketing+unix:///path";
 
 /// A server address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +72,7 @@ impl Target {
             other => {
                 return Err(Error::invalid(format!(
                     "the URL begins with {other}://: use {URL_FORMS}"
-                )))
+                )));
             }
         };
         if rest.contains('@') {

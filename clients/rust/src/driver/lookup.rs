@@ -11,7 +11,7 @@ use crate::errors::Result;
 use crate::resolver::failure;
 use std::io;
 use std::net::SocketAddr;
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use tracing::Dispatch;
 

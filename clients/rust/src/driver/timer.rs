@@ -3,16 +3,16 @@
 
 use super::{Driver, Inner, TaskGuard};
 use crate::clock::now_ns;
+use crate::core::Core;
 use crate::core::deadlines::NEVER;
 use crate::core::requests::NS_PER_MS;
-use crate::core::Core;
 use std::future::poll_fn;
 use std::io;
-use std::sync::{mpsc, Arc};
+use std::sync::{Arc, mpsc};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::{sleep, Instant};
+use tokio::time::{Instant, sleep};
 
 /// A timer that is later than this shows that the client could not run.
 const STALL_NS: i64 = 50 * NS_PER_MS;

@@ -6,7 +6,7 @@ use super::constants_gen::{
     PROTOCOL_VERSION,
 };
 use super::requests::begin;
-use super::{malformed, Malformed};
+use super::{Malformed, malformed};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 

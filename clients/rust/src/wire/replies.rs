@@ -1,12 +1,12 @@
 //! The client's parser for server frames.
 
 use super::constants_gen::{
-    error, server_body_bytes, DROP_LEASE_OVER, DROP_OTHER_CLIENT, FINGERPRINT_BYTES, HEADER_BYTES,
-    INSPECT_HOLDERS_MAX, KEEPALIVE_S_MAX, KEEPALIVE_S_MIN, LABEL_BYTES_MAX, PROOF_BYTES,
-    REPLY_DROPPED, REPLY_ERROR, REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER,
-    REPLY_WELCOME, ROLE_UNKNOWN,
+    DROP_LEASE_OVER, DROP_OTHER_CLIENT, FINGERPRINT_BYTES, HEADER_BYTES, INSPECT_HOLDERS_MAX,
+    KEEPALIVE_S_MAX, KEEPALIVE_S_MIN, LABEL_BYTES_MAX, PROOF_BYTES, REPLY_DROPPED, REPLY_ERROR,
+    REPLY_EXTENDED, REPLY_GRANTED, REPLY_HOLDERS, REPLY_LEADER, REPLY_WELCOME, ROLE_UNKNOWN, error,
+    server_body_bytes,
 };
-use super::{label_text, malformed, Malformed};
+use super::{Malformed, label_text, malformed};
 
 /// A frame from the server. `op` determines which fields are meaningful.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Loses tickets while their runtime is blocked.
 
-use super::{patience, Server};
+use super::{Server, patience};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;

@@ -248,7 +248,7 @@ pub fn explain(data: &[u8], may_share: bool) -> Refusal {
         OP_HELLO => {
             return bad(format!(
                 "op must be one of {ops} after the welcome (got a second H)"
-            ))
+            ));
         }
         OP_ACQUIRE => "acquire",
         OP_ACQUIRE_SET => "acquire_set",

@@ -3,7 +3,7 @@
 use pyo3::exceptions::PyLookupError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
-use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
+use ticketing_table::counts::{ANSWERS, BOUNDS_NS, ENDS, Histogram, OPS, WAITS};
 use ticketing_table::keys::KeyRefs;
 use ticketing_table::slab::NONE;
 use ticketing_table::table::Table;

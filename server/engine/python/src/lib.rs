@@ -5,7 +5,7 @@ mod events;
 mod inspect;
 
 use std::collections::{HashMap, HashSet};
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
@@ -13,7 +13,7 @@ use pyo3::types::{PyBytes, PyList};
 use ticketing_table::batch::{self, Batch};
 use ticketing_table::image;
 use ticketing_table::patterns::KeyPatterns;
-use ticketing_table::table::{Limits, Table, SHARING_VERSION, TABLE_VERSION};
+use ticketing_table::table::{Limits, SHARING_VERSION, TABLE_VERSION, Table};
 use ticketing_table::trim::TrimSchedule;
 use ticketing_table::wire::{self, Frame};
 

@@ -11,7 +11,7 @@ use ticketing_node::explain;
 use ticketing_node::storage::directory::{Directory, OpenError};
 
 use crate::guarded;
-use crate::values::{class, field, Object};
+use crate::values::{Object, class, field};
 
 pub struct PyDirectory {
     object: Py<PyAny>,

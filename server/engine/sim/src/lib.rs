@@ -9,11 +9,12 @@ mod store;
 mod values;
 mod views;
 
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
+use ticketing_node::Entropy;
 use ticketing_node::cluster::entries::{
     BYTES_MAX, REQUESTS_MAX, SHARE_MAX, WORK_MAX, WORK_PER_TURN,
 };
@@ -21,7 +22,6 @@ use ticketing_node::cluster::values::SnapshotPolicy;
 use ticketing_node::raft::messages::ENTRY_OVERHEAD_BYTES;
 use ticketing_node::raft::timing::{Timing, Windows};
 use ticketing_node::storage::store::Sizes;
-use ticketing_node::Entropy;
 
 use crate::values::{As, Object};
 

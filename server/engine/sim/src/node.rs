@@ -5,8 +5,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
-use std::sync::mpsc::{channel, Receiver};
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::SystemTime;
 
 use pyo3::exceptions::PyValueError;
@@ -25,10 +25,10 @@ use ticketing_node::raft::timing::{Timing, Windows};
 use ticketing_node::storage::reader::Reader;
 use ticketing_table::deadlines::NEVER;
 
-use crate::directory::{io_error, PyDirectory};
+use crate::directory::{PyDirectory, io_error};
 use crate::recorder::{Call, Recorder};
-use crate::store::{refill, PyStore};
-use crate::values::{field, As, Object};
+use crate::store::{PyStore, refill};
+use crate::values::{As, Object, field};
 use crate::views::{
     CountersView, LogUsageView, RaftView, ReadinessView, RedirectsView, ReplicaView, StatusView,
 };

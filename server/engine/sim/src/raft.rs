@@ -4,7 +4,7 @@ use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use ticketing_node::raft::core::Raft;
-use ticketing_node::raft::messages::{Entry, Message, Snapshot, BATCH};
+use ticketing_node::raft::messages::{BATCH, Entry, Message, Snapshot};
 use ticketing_node::raft::progress::{Progress, State};
 use ticketing_node::raft::state::{Effects, Restored};
 use ticketing_node::raft::step_down::Cause;

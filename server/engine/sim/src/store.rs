@@ -15,11 +15,11 @@ use ticketing_node::storage::reader::{Reader, SnapshotError};
 use ticketing_node::storage::records::Mark;
 use ticketing_node::storage::replaced;
 use ticketing_node::storage::stop_files::{self, StopFile};
-use ticketing_node::storage::store::{stage_snapshot, Opened, Sizes, Store};
+use ticketing_node::storage::store::{Opened, Sizes, Store, stage_snapshot};
 
-use crate::directory::{io_error, open_result, PyDirectory};
+use crate::directory::{PyDirectory, io_error, open_result};
 use crate::entropy_of;
-use crate::values::{class, As, Object};
+use crate::values::{As, Object, class};
 
 /// Read the evicted payloads of consecutive entries, and return how many there were.
 pub fn refill(entries: &mut [Entry], reader: &Reader) -> io::Result<usize> {

@@ -1,9 +1,9 @@
 //! Converts between the node's values and the Python server's, so that results compare with `==`.
 
+use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::{PyTypeError, PyValueError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
-use pyo3::IntoPyObjectExt;
 use ticketing_node::cluster::values::SnapshotPolicy;
 use ticketing_node::dispatcher::{Limits, Secret};
 use ticketing_node::formats_gen::CLUSTER_ID_BYTES;

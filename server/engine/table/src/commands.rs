@@ -6,13 +6,13 @@
 
 use std::collections::HashMap;
 
-use crate::batch::{label_and_prefix, Batch, COMMANDS, CONNECT, FORCED, FRAMES};
+use crate::batch::{Batch, COMMANDS, CONNECT, FORCED, FRAMES, label_and_prefix};
 use crate::constants_gen::{DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_LEASE_TOO_LONG, LEASE_MS_MAX};
 use crate::counts::{Answer, End, Event, Op, WaitOutcome};
 use crate::keys::KeyRefs;
 use crate::queues::{Link, Waiter};
 use crate::slab::NONE;
-use crate::table::{Table, MS};
+use crate::table::{MS, Table};
 use crate::wire::{self, Command, LEASE_BYTES, LIMIT_BYTES, SET_KEYS_MAX};
 
 /// The most waiters with the same client id and request id. A correct client never reuses an id,
@@ -45,11 +45,7 @@ impl<'a> RequestKeys<'a> {
     }
 
     fn op(&self, single: Op, set: Op) -> Op {
-        if self.count == 1 {
-            single
-        } else {
-            set
-        }
+        if self.count == 1 { single } else { set }
     }
 }
 
@@ -170,7 +166,7 @@ impl Table {
         }
         match op {
             wire::ACQUIRE => {
-                return self.acquire_one(link, command, tail, self.keys.find(tail), now)
+                return self.acquire_one(link, command, tail, self.keys.find(tail), now);
             }
             wire::ACQUIRE_SET => {
                 let requested = self.look_up_set(tail);

@@ -19,7 +19,7 @@
 use crate::deadlines::{Entry, NEVER};
 use crate::queues::ENDED;
 use crate::slab::NONE;
-use crate::table::{Limits, Table, MS, TABLE_VERSION};
+use crate::table::{Limits, MS, TABLE_VERSION, Table};
 use crate::wire::SET_KEYS_MAX;
 
 /// A turn's budget for deadlines and the scan, in the units of `Table::work`.

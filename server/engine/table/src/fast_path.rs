@@ -10,7 +10,7 @@ use crate::constants_gen::LEASE_MS_MAX;
 use crate::counts::{Answer, End, Op};
 use crate::keys::{KeyCell, KeyRefs};
 use crate::slab::NONE;
-use crate::table::{Table, Ticket, MS};
+use crate::table::{MS, Table, Ticket};
 use crate::wire::{self, Command};
 
 impl Table {

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 
 use crate::constants_gen::{KEY_BYTES_MAX, LABEL_BYTES_MAX};
 use crate::keys::{KeyRefs, Keys};
-use crate::queues::{Link, Waiter, ENDED};
+use crate::queues::{ENDED, Link, Waiter};
 use crate::slab::NONE;
-use crate::table::{Limits, Table, Ticket, SHARING_VERSION, TABLE_VERSION};
+use crate::table::{Limits, SHARING_VERSION, TABLE_VERSION, Table, Ticket};
 use crate::wire;
 
 /// A bound above every waiter's sequence number.

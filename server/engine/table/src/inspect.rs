@@ -3,7 +3,7 @@
 use crate::constants_gen::{HEADER_BYTES, INSPECT_HOLDERS_MAX, REPLY_HOLDERS};
 use crate::counts::{Answer, Op};
 use crate::slab::NONE;
-use crate::table::{Table, MS};
+use crate::table::{MS, Table};
 
 /// The cost of an inspect request, in the units of `Table::work`.
 pub(crate) const WORK_PER_INSPECT: usize = 16;

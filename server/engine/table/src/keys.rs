@@ -7,7 +7,7 @@ use ahash::RandomState;
 use hashbrown::hash_table::Entry;
 
 use crate::index::Index;
-use crate::slab::{Slab, NONE};
+use crate::slab::{NONE, Slab};
 
 /// The maximum length of a key that is stored inline. A UUID string fits within this limit.
 const SHORT_BYTES: usize = 38;

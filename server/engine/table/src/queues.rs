@@ -6,7 +6,7 @@ use crate::counts::Op;
 use crate::index::Index;
 use crate::keys::KeyRefs;
 use crate::ordered::Ordered;
-use crate::slab::{Slab, NONE};
+use crate::slab::{NONE, Slab};
 
 /// A sentinel value for `Link::term`. It marks a connection that closed in the current term but
 /// still has waiters.

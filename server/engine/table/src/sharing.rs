@@ -15,7 +15,7 @@ use crate::constants_gen::HOLDER_LIMIT_SHARED;
 use crate::index::Index;
 use crate::keys::KeyRefs;
 use crate::ordered::{Ordered, UNSHRUNK_MAX};
-use crate::slab::{Slab, NONE};
+use crate::slab::{NONE, Slab};
 use crate::table::{Table, Ticket};
 
 /// The most waiters that one step grants a key to.

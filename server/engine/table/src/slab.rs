@@ -248,9 +248,10 @@ mod tests {
             slab.remove(number);
         }
         for step in [1, 7, 700] {
-            assert!(slab
-                .sample(step)
-                .eq(slab.iter().map(|(_, item)| item).step_by(step)));
+            assert!(
+                slab.sample(step)
+                    .eq(slab.iter().map(|(_, item)| item).step_by(step))
+            );
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Reports slow tickets that make others wait, and waiters that give up. Only events depend on this
 //! module, so replicas may differ.
 
-use crate::counts::{End, Event, GaveUp, Obstacle, ENDS, EVENTS_MAX};
+use crate::counts::{ENDS, EVENTS_MAX, End, Event, GaveUp, Obstacle};
 use crate::deadlines::NEVER;
 use crate::keys::KeyRefs;
 use crate::queues::Waiter;
 use crate::slab::NONE;
-use crate::table::{Table, Ticket, MS};
+use crate::table::{MS, Table, Ticket};
 
 /// Many waiters may give up at once, and their events must not displace the warnings.
 const SLOW_EVENTS_MAX: usize = EVENTS_MAX / 2;

@@ -11,7 +11,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use crate::counts::Event;
 use crate::patterns::KeyPatterns;
 use crate::queues::Waiter;
-use crate::table::{Table, MS};
+use crate::table::{MS, Table};
 use crate::tickets::Tickets;
 
 const SECOND: u64 = 1000 * MS;

@@ -10,7 +10,7 @@ use crate::deadlines::{Deadlines, NEVER};
 use crate::keys::{KeyRefs, Keys};
 use crate::queues::{Line, Link, Queue, Waiter, WaitersByRequest};
 use crate::sharing::Sharing;
-use crate::slab::{Slab, NONE};
+use crate::slab::{NONE, Slab};
 use crate::spare::BufferPool;
 use crate::stuck::Watch;
 use crate::tickets::Tickets;

@@ -9,7 +9,7 @@ use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::ops::{Deref, Range};
 
-use crate::image::{put_ticket, ticket_bytes_max, TICKET_BYTES};
+use crate::image::{TICKET_BYTES, put_ticket, ticket_bytes_max};
 use crate::keys::Keys;
 use crate::slab::Slab;
 use crate::table::Ticket;
@@ -209,7 +209,7 @@ impl IncrementalCopy {
 mod tests {
     use crate::batch::{Batch, FRAMES};
     use crate::image::{begin_dump, continue_dump, dump};
-    use crate::table::{Limits, Table, MS};
+    use crate::table::{Limits, MS, Table};
     use crate::wire;
 
     const KEYS: u64 = 1500;

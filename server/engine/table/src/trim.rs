@@ -1,7 +1,7 @@
 //! Decides when to ask the allocator to return freed memory to the system. By itself, glibc returns
 //! only the top of its heap, so one young allocation keeps everything below it.
 
-use crate::table::{Table, MS};
+use crate::table::{MS, Table};
 
 /// If the footprint falls by this much, trim at once: a trim takes longer the more it returns.
 const STEP_BYTES: usize = 8 << 20;

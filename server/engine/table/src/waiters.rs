@@ -11,7 +11,7 @@ use crate::ordered::UNSHRUNK_MAX;
 use crate::queues::Waiter;
 use crate::sharing::GRANTS_PER_STEP;
 use crate::slab::NONE;
-use crate::table::{Table, MS};
+use crate::table::{MS, Table};
 use crate::wire;
 
 impl Table {

@@ -3,9 +3,6 @@
 //! A frame is an op (1 byte), the length of the body (2 bytes) and the body. Integers are
 //! big-endian. `spec/PROTOCOL.md` defines the bodies.
 
-use crate::constants_gen::{
-    client_body_bytes, HOLDER_LIMIT_MIN, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN,
-};
 pub use crate::constants_gen::{
     HEADER_BYTES, OP_ACQUIRE as ACQUIRE, OP_ACQUIRE_LIMITED as ACQUIRE_LIMITED,
     OP_ACQUIRE_SET as ACQUIRE_SET, OP_CANCEL as CANCEL, OP_EXTEND as EXTEND, OP_INSPECT as INSPECT,
@@ -13,6 +10,9 @@ pub use crate::constants_gen::{
     REPLY_EXTENDED as EXTENDED, REPLY_GRANTED as GRANTED, REPLY_NOT_HELD as NOT_HELD,
     REPLY_OVERLOADED as OVERLOADED, REPLY_RELEASED as RELEASED, REPLY_TIMED_OUT as TIMED_OUT,
     SET_KEYS_MAX,
+};
+use crate::constants_gen::{
+    HOLDER_LIMIT_MIN, KEY_BYTES_MAX, OP_HELLO, REPLY_ERROR, SET_KEYS_MIN, client_body_bytes,
 };
 
 // These codes are internal: no client sends or receives them.

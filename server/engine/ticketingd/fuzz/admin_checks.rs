@@ -10,7 +10,7 @@ use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
 use ticketingd::admin::calls::{Call, Host, Progress};
 use ticketingd::admin::guard::Guard;
-use ticketingd::admin::request::{Peer, Reader, Request, BODY_BYTES_MAX, HEADER_BYTES_MAX};
+use ticketingd::admin::request::{BODY_BYTES_MAX, HEADER_BYTES_MAX, Peer, Reader, Request};
 use ticketingd::admin::response::Response;
 
 pub const SECRET: &str = "the-secret-of-the-fuzzer";

@@ -9,11 +9,11 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_node::dispatcher::{Dispatcher, State};
 use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
+use ticketingd::settings::Settings;
 use ticketingd::settings::sources::Given;
 use ticketingd::settings::tls::certificate::Certificate;
 use ticketingd::settings::tls::clients::Clients;
 use ticketingd::settings::tls::{explain, pem};
-use ticketingd::settings::Settings;
 
 const SECRET: &[u8] = b"the secret of the fuzzer";
 const MAC: std::ops::Range<usize> = 32..64;
@@ -148,9 +148,9 @@ pub fn certificates(input: &[u8]) -> bool {
         );
         return false;
     }
-    assert!(parsed.is_some_and(
-        |certificate| (certificate.not_before..=certificate.not_after).contains(&now.as_secs())
-    ));
+    assert!(parsed.is_some_and(|certificate| {
+        (certificate.not_before..=certificate.not_after).contains(&now.as_secs())
+    }));
     let mut forged = client.to_vec();
     *forged.last_mut().unwrap() ^= 1;
     let is_forged_listed = file.iter().any(|der| der.starts_with(&forged));

@@ -3,14 +3,14 @@
 use std::io;
 use std::path::Path;
 
-use ticketing_node::logger::{defused, Level, Value};
+use ticketing_node::logger::{Level, Value, defused};
 
-use crate::driver::core::Core;
 use crate::driver::Server;
+use crate::driver::core::Core;
 use crate::failure::Failure;
-use crate::settings::values::{show_duration, Address};
 use crate::settings::Settings;
-use crate::{joined, VERSION};
+use crate::settings::values::{Address, show_duration};
+use crate::{VERSION, joined};
 
 /// Write the ready file and the banner.
 pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use lexopt::{Arg, ValueExt};
 use ticketing_node::dispatcher::Limits;
-use ticketing_node::logger::{defused, Level, Logger, Value};
+use ticketing_node::logger::{Level, Logger, Value, defused};
 use ticketing_table::constants_gen::DRAIN_TIMEOUT_MS;
 
 use crate::banner::announce;
@@ -18,10 +18,10 @@ use crate::driver::os::{memory, system, threads};
 use crate::driver::{EventLoop, Server};
 use crate::failure::Failure;
 use crate::settings::sources::Given;
-use crate::settings::table::{Setting, SETTINGS};
-use crate::settings::values::{show_duration, Address};
+use crate::settings::table::{SETTINGS, Setting};
+use crate::settings::values::{Address, show_duration};
 use crate::settings::{self, Settings};
-use crate::{admin_cli, certificates, environment, joined, VERSION};
+use crate::{VERSION, admin_cli, certificates, environment, joined};
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the server may replay its log before it says that it is ready. Clients can connect

@@ -6,14 +6,14 @@ mod node;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use ticketing_node::dispatcher::{close_reason, Dispatcher, Mode, Totals};
-use ticketing_table::constants_gen::{error, ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG};
-use ticketing_table::counts::{Histogram, ANSWERS, BOUNDS_NS, ENDS, OPS, WAITS};
+use ticketing_node::dispatcher::{Dispatcher, Mode, Totals, close_reason};
+use ticketing_table::constants_gen::{ERROR_FORBIDDEN, ERROR_LEASE_TOO_LONG, error};
+use ticketing_table::counts::{ANSWERS, BOUNDS_NS, ENDS, Histogram, OPS, WAITS};
 use ticketing_table::table::Table;
 
 use self::definitions_gen::{self as m, Definition};
-use crate::backend::Backend;
 use crate::VERSION;
+use crate::backend::Backend;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 

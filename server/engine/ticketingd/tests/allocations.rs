@@ -12,8 +12,8 @@ use ticketing_node::logger::{Level, Logger};
 use ticketing_table::constants_gen::*;
 use ticketingd::driver::os::socket::Socket;
 use ticketingd::driver::{EventLoop, Server};
-use ticketingd::settings::sources::Given;
 use ticketingd::settings::Settings;
+use ticketingd::settings::sources::Given;
 
 const IN_FLIGHT: usize = 250;
 const GRANTED_BYTES: usize = 23;
@@ -126,9 +126,11 @@ impl Rig {
 
     fn tokens(&mut self, client: &TcpStream) -> Vec<[u8; 8]> {
         let grants = self.receive(client, IN_FLIGHT * GRANTED_BYTES);
-        assert!(grants
-            .chunks(GRANTED_BYTES)
-            .all(|grant| grant[0] == REPLY_GRANTED));
+        assert!(
+            grants
+                .chunks(GRANTED_BYTES)
+                .all(|grant| grant[0] == REPLY_GRANTED)
+        );
         grants
             .chunks(GRANTED_BYTES)
             .map(|grant| grant[11..19].try_into().unwrap())
@@ -162,9 +164,11 @@ impl Rig {
         for (place, holder) in clients.iter().enumerate() {
             self.send(holder, OP_RELEASE, &tokens, &keys);
             let replies = self.receive(holder, IN_FLIGHT * RELEASED_BYTES);
-            assert!(replies
-                .chunks(RELEASED_BYTES)
-                .all(|reply| reply[0] == REPLY_RELEASED));
+            assert!(
+                replies
+                    .chunks(RELEASED_BYTES)
+                    .all(|reply| reply[0] == REPLY_RELEASED)
+            );
             if let Some(next) = clients.get(place + 1) {
                 tokens = self.tokens(next);
             }

@@ -18,7 +18,7 @@ use super::requests::{NS_PER_MS, NS_PER_S};
 use super::urls::{Endpoint, Target};
 use super::{Command, Core, Settings};
 use crate::errors::{Error, Kind, LostReason};
-use crate::wire::handshake::{client_nonce, Welcome};
+use crate::wire::handshake::{Welcome, client_nonce};
 use server_side::{describe_request, reply_frame};
 use std::collections::VecDeque;
 use std::sync::Arc;

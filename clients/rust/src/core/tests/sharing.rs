@@ -55,10 +55,11 @@ fn a_forbidden_renewal_is_logged_once() {
     rig.logs.clear();
     for (id, ms) in [(2, 10_000), (3, 1_000)] {
         rig.pass(ms);
-        assert!(rig
-            .written()
-            .iter()
-            .any(|frame| frame.starts_with("extend")));
+        assert!(
+            rig.written()
+                .iter()
+                .any(|frame| frame.starts_with("extend"))
+        );
         rig.refuse(id, ERROR_FORBIDDEN.into());
     }
     assert_eq!(

@@ -1,7 +1,7 @@
 //! Tests look-ups with fake resolvers.
 
-use crate::core::requests::NS_PER_S;
 use crate::core::Command;
+use crate::core::requests::NS_PER_S;
 use crate::resolver::Resolver;
 use crate::{Builder, Client, Kind};
 use std::error::Error as _;

@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 
 use super::values::SnapshotPolicy;
+use crate::SECOND;
 use crate::formats_gen::SECTOR_BYTES;
 use crate::raft::messages::Entry;
-use crate::SECOND;
 
 // Thresholds of the log's disk usage, in eighths of its limit.
 

@@ -10,11 +10,11 @@ use ticketing_table::table::Table;
 
 use super::callers::Callers;
 use super::entries::{TURN_WORK_MAX, WORK_PER_TURN};
-use super::turn_queue::{encode, TurnQueue, TurnRun};
+use super::turn_queue::{TurnQueue, TurnRun, encode};
+use crate::SECOND;
 use crate::raft::core::Raft;
 use crate::raft::messages::BATCH;
 use crate::raft::timing::Windows;
-use crate::SECOND;
 
 /// The entries that are proposed but not yet applied may cost this much. The more, the fewer syncs
 /// a flood needs.

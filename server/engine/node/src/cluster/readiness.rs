@@ -1,7 +1,7 @@
 //! Decides whether the cluster can rely on a node, so that another one may be stopped.
 
-use crate::raft::core::Raft;
 use crate::SECOND;
+use crate::raft::core::Raft;
 
 /// A node that has caught up stays ready until it lacks this many committed entries. A follower
 /// under load always lacks a few, and its readiness must not flicker.

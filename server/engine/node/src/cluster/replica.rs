@@ -2,14 +2,14 @@
 
 use ticketing_table::batch::Batch;
 use ticketing_table::image;
-use ticketing_table::table::{Table, SHARING_VERSION, TABLE_VERSION};
+use ticketing_table::table::{SHARING_VERSION, TABLE_VERSION, Table};
 
 use super::entries::Noop;
 use crate::dispatcher::Limits;
 use crate::fields::Fields;
 use crate::formats_gen::{CHECKSUM_BYTES, REPLICA_HEAD_BYTES};
 use crate::raft::core::Raft;
-use crate::raft::messages::{Entry, BATCH, NOOP};
+use crate::raft::messages::{BATCH, Entry, NOOP};
 
 /// Cluster time must stay below this value, so that deadlines can be serialised.
 pub const STAMP_END: u64 = 1 << 63;

@@ -4,7 +4,7 @@ use super::membership::cluster_id;
 use super::node::ClusterNode;
 use super::replica::Checksum;
 use crate::raft::core::Raft;
-use crate::raft::progress::{find, Progress};
+use crate::raft::progress::{Progress, find};
 use crate::raft::state::Role;
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -105,11 +105,7 @@ impl ClusterStatus {
 
 /// A former leader still has its peers' progress, which is out of date.
 fn followers(raft: &Raft) -> &[Progress] {
-    if raft.is_leader() {
-        raft.peers()
-    } else {
-        &[]
-    }
+    if raft.is_leader() { raft.peers() } else { &[] }
 }
 
 fn members<S>(node: &ClusterNode<S>) -> Vec<MemberStatus> {

@@ -33,14 +33,16 @@ impl TurnRun {
     /// Return the requests in a run of `FRAMES`, each with its place in `body`.
     pub fn commands(&self) -> impl Iterator<Item = (Command, std::ops::Range<usize>)> {
         let mut at = 0;
-        std::iter::from_fn(move || loop {
-            match wire::frame(&self.body, at, self.body.len(), true) {
-                Frame::Request(command, length) => {
-                    at += length;
-                    return Some((command, at - length..at));
+        std::iter::from_fn(move || {
+            loop {
+                match wire::frame(&self.body, at, self.body.len(), true) {
+                    Frame::Request(command, length) => {
+                        at += length;
+                        return Some((command, at - length..at));
+                    }
+                    Frame::Ping(_) => at += wire::PING_FRAME,
+                    Frame::Incomplete | Frame::Invalid => return None,
                 }
-                Frame::Ping(_) => at += wire::PING_FRAME,
-                Frame::Incomplete | Frame::Invalid => return None,
             }
         })
     }

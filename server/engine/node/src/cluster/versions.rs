@@ -9,10 +9,10 @@ use std::cell::Cell;
 use super::entries::Noop;
 use super::membership::Membership;
 use super::replica::Replica;
+use crate::SECOND;
 use crate::raft::configuration::founding_version;
 use crate::raft::core::Raft;
 use crate::raft::messages::{Entry, FOUND, NOOP};
-use crate::SECOND;
 
 /// How long the leader must see every member upgraded before it transfers its leadership. The next
 /// leader needs this time to connect to the node that was upgraded last.

@@ -7,7 +7,7 @@ use ticketing_table::patterns::KeyPatterns;
 use ticketing_table::table::Table;
 use ticketing_table::weight::Load;
 
-use super::{Connection, Dispatcher, Limits, Mode, Secret, PART_BYTES};
+use super::{Connection, Dispatcher, Limits, Mode, PART_BYTES, Secret};
 use crate::frames::{self, Authority, Refusal};
 use crate::logger::Logger;
 

@@ -24,7 +24,7 @@ use std::mem::take;
 use ticketing_table::constants_gen::*;
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::slab::Slab;
-use ticketing_table::table::{Table, MS};
+use ticketing_table::table::{MS, Table};
 
 use self::buffers::Buffers;
 pub use self::connection::{Connection, Identity, State};
@@ -33,9 +33,9 @@ pub use self::interface::{Limits, Mode, Secret};
 pub use self::memory::{Memory, MemoryDispatcher};
 use self::repeats::Repeats;
 pub use self::totals::Totals;
-use crate::frames::{self, Authority, Refusal, NONCE_BYTES};
-use crate::logger::{Fields, Level, Logger, Value};
 use crate::SECOND;
+use crate::frames::{self, Authority, NONCE_BYTES, Refusal};
+use crate::logger::{Fields, Level, Logger, Value};
 
 /// Random bytes for a connection's nonce, for the delay of `auth_failed`, and for an eviction.
 pub type Entropy = [u8; NONCE_BYTES + 8];

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
 
-use crate::logger::{Fields, Value};
 use crate::SECOND;
+use crate::logger::{Fields, Value};
 
 /// For this long, a line about the same subject is a repeat, unless a slow hold has doubled.
 const WINDOW_NS: u64 = 60 * SECOND;

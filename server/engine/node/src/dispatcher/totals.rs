@@ -2,7 +2,7 @@
 
 use std::array::from_fn;
 
-use ticketing_table::counts::{Histogram, ANSWERS, ENDS, OPS, WAITS};
+use ticketing_table::counts::{ANSWERS, ENDS, Histogram, OPS, WAITS};
 use ticketing_table::table::Table;
 
 #[derive(Default)]

@@ -1,9 +1,9 @@
 //! Encodes and decodes the frames that nodes send each other. See spec/FORMATS.md.
 
 use super::messages::Found;
-use crate::fields::{crc32, Fields};
+use crate::fields::{Fields, crc32};
 use crate::formats_gen::*;
-use crate::raft::configuration::{decode_members, encode_members, Configuration};
+use crate::raft::configuration::{Configuration, decode_members, encode_members};
 use crate::raft::messages::{
     Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot, Message,
     Snapshot, VoteReply, VoteRequest,

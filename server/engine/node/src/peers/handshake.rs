@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 use ring::hmac;
 
-use super::frames::{frame, Frame};
+use super::frames::{Frame, frame};
 use super::hello::{Card, Opening, PeerRefused, SECRETS_DIFFER};
 use crate::formats_gen::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::frames::{put, BadFrame, Frame};
+use super::frames::{BadFrame, Frame, put};
 use crate::fields::Fields;
 use crate::formats_gen::{ECHO_HEAD_BYTES, FRAME_ECHO, FRAME_ECHO_REPLY};
 

@@ -159,7 +159,7 @@ impl Candidate {
 mod tests {
     use super::*;
     use crate::raft::configuration::Configuration;
-    use crate::raft::core::{founding_entry, Raft};
+    use crate::raft::core::{Raft, founding_entry};
 
     struct Election {
         raft: Raft,

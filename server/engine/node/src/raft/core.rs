@@ -24,14 +24,14 @@ use std::ops::Deref;
 use ticketing_table::table::MS;
 
 use super::candidate::Candidate;
-use super::configuration::{encode_founding, Configuration};
+use super::configuration::{Configuration, encode_founding};
 use super::follower::Follower;
 use super::leader::{Leader, Transfer};
+use super::messages::{BATCH, FOUND, NOOP};
 use super::messages::{
     Body, Entry, Heartbeat, HeartbeatReply, Message, Snapshot, VoteReply, VoteRequest,
 };
-use super::messages::{BATCH, FOUND, NOOP};
-use super::progress::{find, Progress};
+use super::progress::{Progress, find};
 use super::state::{Effects, NodeState, Restored, Role};
 use super::timing::{Timing, Windows};
 use crate::Entropy;
@@ -152,7 +152,7 @@ impl Raft {
             Body::AppendReply(_) | Body::HeartbeatReply(_)
                 if find(self.peers(), message.sender).is_none() =>
             {
-                return
+                return;
             }
             _ => {}
         }

@@ -7,10 +7,10 @@ use ticketing_table::table::MS;
 use super::configuration::{decode_member, majority_of};
 use super::members::next_change;
 use super::messages::{
-    size_of_all, Append, AppendReply, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot,
-    Message, BATCH, NOOP, REMOVE,
+    Append, AppendReply, BATCH, Body, Entry, Heartbeat, HeartbeatReply, InstallSnapshot, Message,
+    NOOP, REMOVE, size_of_all,
 };
-use super::progress::{find, Progress, State};
+use super::progress::{Progress, State, find};
 use super::rounds::Rounds;
 use super::state::{NodeState, Role};
 use super::step_down::Cause;

@@ -2,7 +2,7 @@
 //!
 //! To bound memory, the payloads of old entries are *evicted*, and then exist only on disk.
 
-use super::messages::{Entry, Payload, Snapshot, BATCH};
+use super::messages::{BATCH, Entry, Payload, Snapshot};
 
 /// The entries from `base_index + 1` to `last_index`.
 ///

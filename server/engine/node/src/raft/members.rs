@@ -6,7 +6,7 @@
 
 use super::configuration::encode_members;
 use super::messages::{ADD, REMOVE};
-use super::progress::{find, Progress, State};
+use super::progress::{Progress, State, find};
 use super::state::NodeState;
 
 /// Return the kind and payload of the next membership change, if one is due.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::messages::{size_of_all, Entry, Snapshot};
+use super::messages::{Entry, Snapshot, size_of_all};
 use super::step_down::Delivery;
 use super::timing::{Timing, Windows};
 

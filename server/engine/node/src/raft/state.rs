@@ -2,10 +2,10 @@
 
 use std::mem::take;
 
-use super::configuration::{decode_founding, decode_member, Configuration, History};
+use super::configuration::{Configuration, History, decode_founding, decode_member};
 use super::election_timer::ElectionTimer;
 use super::log::Log;
-use super::messages::{Body, Entry, HardState, Message, Snapshot, ADD, FOUND, REMOVE};
+use super::messages::{ADD, Body, Entry, FOUND, HardState, Message, REMOVE, Snapshot};
 use super::saves::{Save, Saves};
 use super::step_down::CampaignBackoff;
 use super::timing::{Timing, Windows};

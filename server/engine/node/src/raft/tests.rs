@@ -3,8 +3,8 @@
 use ticketing_table::table::MS;
 
 use super::configuration::Configuration;
-use super::core::{founding_entry, Raft};
-use super::messages::{Body, Message, VoteRequest, BATCH, NOOP};
+use super::core::{Raft, founding_entry};
+use super::messages::{BATCH, Body, Message, NOOP, VoteRequest};
 use super::state::{Restored, Role};
 use super::timing::{Timing, Windows};
 

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::directory::{Directory, OpenError, KEEP_NEWER, START_EMPTY};
-use crate::fields::{with_crc, without_crc, Fields, CRC_BYTES};
+use super::directory::{Directory, KEEP_NEWER, OpenError, START_EMPTY};
+use crate::fields::{CRC_BYTES, Fields, with_crc, without_crc};
 use crate::formats_gen::{CLUSTER_ID_BYTES, IDENTITY_FILE, IDENTITY_HEAD_BYTES, IDENTITY_MAGIC};
 
 /// The start of the identity file of any release.

@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::directory::Directory;
-use super::records::{decode_record, record_bytes, Location, Mark, Record};
-use super::segment::{segment_name, Segment};
+use super::records::{Location, Mark, Record, decode_record, record_bytes};
+use super::segment::{Segment, segment_name};
 use crate::formats_gen::{RECORD_HEAD_BYTES, SEGMENT_PREFIX};
 use crate::raft::messages::Entry;
 

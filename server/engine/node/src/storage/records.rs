@@ -1,8 +1,8 @@
 //! Encodes and decodes the groups and records of the write-ahead log.
 
-use crate::fields::{crc32, with_crc, without_crc, Fields, CRC_BYTES};
+use crate::fields::{CRC_BYTES, Fields, crc32, with_crc, without_crc};
 use crate::formats_gen::*;
-use crate::raft::configuration::{decode_members, encode_members, Configuration};
+use crate::raft::configuration::{Configuration, decode_members, encode_members};
 use crate::raft::messages::{Entry, HardState, Payload, Snapshot};
 
 pub const HEADER_BYTES: usize = GROUP_HEADER_HEAD_BYTES + CRC_BYTES;

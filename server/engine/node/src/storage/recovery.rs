@@ -1,7 +1,7 @@
 //! Checks at startup that a data directory's identity, snapshot and log are complete.
 
 use super::directory::{Directory, OpenError};
-use super::identity::{read_identity, write_identity, Identity};
+use super::identity::{Identity, read_identity, write_identity};
 use super::records::Mark;
 use super::wal::Replay;
 use crate::fields::hex;

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::directory::Directory;
-use crate::fields::{with_crc, without_crc, CRC_BYTES};
+use crate::fields::{CRC_BYTES, with_crc, without_crc};
 use crate::formats_gen::REPLACED_FILE;
 use crate::raft::succession::Succession;
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::directory::Directory;
-use super::records::{encode_closing, Header, HEADER_BYTES};
+use super::records::{HEADER_BYTES, Header, encode_closing};
 use crate::formats_gen::{SECTOR_BYTES, SEGMENT_PREFIX};
 
 const WINDOW_BYTES: usize = 16 * SECTOR_BYTES;

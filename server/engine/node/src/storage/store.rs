@@ -9,15 +9,15 @@ use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::directory::{Directory, OpenError};
-use super::identity::{write_identity, Identity};
+use super::identity::{Identity, write_identity};
 use super::names::{is_leftover, is_snapshot, is_torn};
 use super::reader::{Contents, Locations, Reader};
-use super::records::{align, encode_closing, Encoder, Header, Location, Mark};
 use super::records::{ENTRY_OVERHEAD, HARD_STATE_BYTES, HEADER_BYTES, MARK_BYTES};
+use super::records::{Encoder, Header, Location, Mark, align, encode_closing};
 use super::recovery::{identify, marked_snapshot, restored_state};
-use super::wal::{read_log, segment_name, Position, Recovered, Torn};
+use super::wal::{Position, Recovered, Torn, read_log, segment_name};
 use crate::formats_gen::*;
-use crate::raft::messages::{Entry, HardState, Snapshot, FOUND};
+use crate::raft::messages::{Entry, FOUND, HardState, Snapshot};
 use crate::raft::saves::Save;
 use crate::raft::state::Restored;
 

@@ -5,11 +5,11 @@ use std::io;
 
 use super::directory::{Directory, OpenError};
 use super::reader::Locations;
-use super::records::{align, decode_record, record_bytes, Header, Location, Mark, Record};
-pub use super::segment::segment_name;
+use super::records::{Header, Location, Mark, Record, align, decode_record, record_bytes};
 use super::segment::Segment;
+pub use super::segment::segment_name;
 use crate::formats_gen::{RECORD_HEAD_BYTES, SEGMENT_PREFIX};
-use crate::raft::messages::{Entry, HardState, Payload, BATCH};
+use crate::raft::messages::{BATCH, Entry, HardState, Payload};
 
 /// The end of a write-ahead log.
 #[derive(Clone, Copy, Default)]
@@ -223,7 +223,7 @@ pub fn read_log(directory: &dyn Directory, log_id: u64) -> Result<Recovered, Ope
     let (last_bytes, is_torn) = match read.and_then(|()| reader.read_last(&mut segment, &last)) {
         Ok(found) => found,
         Err(Failure::Damaged(offset, what)) => {
-            return Err(refusal(directory, reader.segment, offset, &what))
+            return Err(refusal(directory, reader.segment, offset, &what));
         }
         Err(Failure::Io(error)) => return Err(error.into()),
     };

@@ -10,16 +10,16 @@ mod server;
 use std::sync::{Arc, LazyLock};
 
 use ticketing_node::cluster::snapshot_file;
-use ticketing_node::fields::{crc32, with_crc, CRC_BYTES};
+use ticketing_node::fields::{CRC_BYTES, crc32, with_crc};
 use ticketing_node::formats_gen::{IDENTITY_FILE, SECTOR_BYTES};
 use ticketing_node::raft::messages::HardState;
 use ticketing_node::raft::saves::Save;
 use ticketing_node::storage::directory::Directory;
 use ticketing_node::storage::overlay_directory::OverlayDirectory;
-use ticketing_node::storage::records::{align, encode_closing, record_bytes, Header, HEADER_BYTES};
+use ticketing_node::storage::records::{HEADER_BYTES, Header, align, encode_closing, record_bytes};
 use ticketing_node::storage::wal::segment_name;
 
-use self::server::{open_store, Server, ID, SEGMENT_BYTES};
+use self::server::{ID, SEGMENT_BYTES, Server, open_store};
 
 /// The most that a server may allocate for an empty input, and for each byte of input. A packed
 /// group of a few bytes becomes a whole sector.

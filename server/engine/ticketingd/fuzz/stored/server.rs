@@ -16,7 +16,7 @@ use ticketing_node::raft::saves::Save;
 use ticketing_node::raft::succession::Succession;
 use ticketing_node::storage::directory::Directory;
 use ticketing_node::storage::stop_files::StopFile;
-use ticketing_node::storage::store::{stage_snapshot, Opened, Sizes, Store};
+use ticketing_node::storage::store::{Opened, Sizes, Store, stage_snapshot};
 use ticketing_table::constants_gen::*;
 use ticketing_table::table::{MS, TABLE_VERSION};
 

@@ -4,14 +4,14 @@ use ticketing_node::cluster::status::{ClusterStatus, Kind, MemberStatus};
 use ticketing_node::dispatcher::{Connection, Mode};
 use ticketing_node::raft::state::Role as RaftRole;
 use ticketing_table::keys::KeyRefs;
-use ticketing_table::table::{Table, MS};
+use ticketing_table::table::{MS, Table};
 
 use super::calls::Host;
 use super::messages_gen::{
     self as pb, AppliedState, MemberKind, Role, StatusResponse, WaiterState,
 };
-use crate::backend::{Backend, NodeReport, Pause};
 use crate::VERSION;
+use crate::backend::{Backend, NodeReport, Pause};
 
 impl<C: Backend> Host<'_, C> {
     fn table_time(&self) -> u64 {

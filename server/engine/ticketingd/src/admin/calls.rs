@@ -1,12 +1,12 @@
 //! Carries out the admin calls in bounded steps: checks each request, logs actions, and answers.
 
-use std::sync::mpsc::TryRecvError;
 use std::sync::LazyLock;
+use std::sync::mpsc::TryRecvError;
 
 use prost::Message;
-use ticketing_node::dispatcher::Mode;
-use ticketing_node::logger::{readable, Fields, Level, Logger, Value};
 use ticketing_node::SECOND;
+use ticketing_node::dispatcher::Mode;
+use ticketing_node::logger::{Fields, Level, Logger, Value, readable};
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 use ticketing_table::table::Table;
 
@@ -14,8 +14,8 @@ use super::bookmarks::{Bookmarks, Place};
 use super::messages_gen::{self as pb, Method, Role};
 use super::request::Request;
 use super::response::Response;
-use super::walk::{scan, Walk};
-use super::{answers, Code, Refusal};
+use super::walk::{Walk, scan};
+use super::{Code, Refusal, answers};
 use crate::backend::{Backend, SnapshotWaiter};
 use crate::settings::as_written::for_shell;
 
@@ -26,8 +26,7 @@ const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
 const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its \
                              backup could lack tickets; wait, or use another node. Use `recover` \
                              only if a majority of the nodes is lost for good";
-const LOG_NOT_APPLIED: &str =
-    "this server hasn't applied its log since it started, so its backup could lack tickets; \
+const LOG_NOT_APPLIED: &str = "this server hasn't applied its log since it started, so its backup could lack tickets; \
      try again, or see the server's log";
 
 /// Tells this process from the one before a restart.
@@ -398,7 +397,7 @@ impl Call {
                     file,
                 ))),
                 Ok(Err(why)) => {
-                    return Err(Code::Aborted.because(format!("{why}; see the server's log")))
+                    return Err(Code::Aborted.because(format!("{why}; see the server's log")));
                 }
                 Err(TryRecvError::Empty) if host.now < *until_ns => {
                     Some(Progress::Pending(*until_ns))
@@ -406,7 +405,7 @@ impl Call {
                 Err(_) => {
                     return Err(
                         Code::Aborted.because("the snapshot took too long; see the server's log")
-                    )
+                    );
                 }
             },
         };

@@ -3,8 +3,8 @@
 use ticketing_node::logger::{Fields, Value};
 
 use super::guard::Guard;
-use super::messages_gen::{Method, METHODS};
-use super::response::{Response, ENVELOPE_BYTES, STREAM, UNARY};
+use super::messages_gen::{METHODS, Method};
+use super::response::{ENVELOPE_BYTES, Response, STREAM, UNARY};
 use super::{Code, Refusal};
 
 pub const HEADER_BYTES_MAX: usize = 16_384;
@@ -167,8 +167,7 @@ impl<'a> Head<'a> {
         } else if self.peer.may_be_rebound
             && !self.all("host").all(|host| guard.is_known_host(host))
         {
-            let text =
-                "the Host header is not a name of this server; use localhost, this machine's \
+            let text = "the Host header is not a name of this server; use localhost, this machine's \
                  name or an IP address";
             ("421 Misdirected Request", text.into())
         } else if self.parsed.method != Some("POST") {

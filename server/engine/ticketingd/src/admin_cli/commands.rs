@@ -270,7 +270,7 @@ pub fn advice_for(word: &str) -> Option<String> {
             return Some(format!(
                 "admin must be the first word\n  try: {} admin --help",
                 program()
-            ))
+            ));
         }
         "backup" => "snapshot",
         "stop" | "shutdown" => "drain",

@@ -15,10 +15,10 @@ use ticketing_node::explain;
 
 use super::error::{Error, Exit};
 use super::response::{Body, Fault};
-use super::target::{Target, Tls, DEFAULT_ADDRESS};
+use super::target::{DEFAULT_ADDRESS, Target, Tls};
 use super::text::one_line;
-use crate::admin::messages_gen::{Method, StatusResponse, METHODS};
-use crate::admin::response::{envelope, STREAM, UNARY};
+use crate::admin::messages_gen::{METHODS, Method, StatusResponse};
+use crate::admin::response::{STREAM, UNARY, envelope};
 use crate::driver::os::system::look_up;
 use crate::settings::tls;
 use crate::settings::values::Address;
@@ -287,7 +287,7 @@ fn explain_first_fault(
             ..
         }) => format!("no TLS connection to {address}: {problem}"),
         Some(tls) if speaks_only_http2(endpoint, tls, until) => {
-            return explain_fault(target, Fault::Http2)
+            return explain_fault(target, Fault::Http2);
         }
         Some(_) => format!(
             "no TLS connection to {address}: check that --tls-ca signed the server's \
@@ -316,7 +316,7 @@ fn explain_fault(target: &Target, fault: Fault) -> Error {
     let address = &target.address;
     Exit::NoAnswer.because(match fault {
         Fault::Refused(code, text) => {
-            return Exit::Refused.because(refused(target, &code, one_line(&text)))
+            return Exit::Refused.because(refused(target, &code, one_line(&text)));
         }
         Fault::CantConnect(error) => {
             let advice = match error.kind() {

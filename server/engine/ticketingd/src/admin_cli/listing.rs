@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::error::{Error, Exit};
 use super::options::Options;
 use super::print;
-use super::tables::{state_json, state_line, Listed};
+use super::tables::{Listed, state_json, state_line};
 use super::text::indented;
 use crate::admin::messages_gen::AppliedState;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::ServerName;
 use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use ticketing_node::dispatcher::Secret;
 
 use super::error::{Error, Exit};
@@ -19,7 +19,7 @@ use crate::settings::permissions::unreadable;
 use crate::settings::sources::ADMIN_SECRET_VARIABLE;
 use crate::settings::tls::certificate::{Certificate, Role};
 use crate::settings::tls::{caller_config, missing_purpose, own_chain, pem};
-use crate::settings::values::{unix_path_limit, Address};
+use crate::settings::values::{Address, unix_path_limit};
 use crate::settings::{lines, mix_ups, secrets};
 
 const ADDRESS_VARIABLE: &str = "TICKETING_ADMIN_ADDRESS";

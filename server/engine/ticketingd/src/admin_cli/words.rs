@@ -3,12 +3,12 @@
 
 use std::ffi::{OsStr, OsString};
 
-use super::commands::{self, Command, Word, COMMANDS, COMMON};
+use super::commands::{self, COMMANDS, COMMON, Command, Word};
 use super::error::{Error, Exit};
-use super::options::{refuse_stray_directory, Options};
+use super::options::{Options, refuse_stray_directory};
 use super::program;
 use super::text::quoted;
-use crate::{joined, VERSION};
+use crate::{VERSION, joined};
 
 pub enum Parsed {
     /// The help or the version.
@@ -38,17 +38,17 @@ pub fn parse(words: impl Iterator<Item = OsString>) -> Result<Parsed, Error> {
                         return Err(wrong(
                             command,
                             format!("argument {name}: expected one argument"),
-                        ))
+                        ));
                     }
                 }
             }
             (_, Some("--help" | "-h")) => {
                 return Ok(Parsed::Text(
                     command.map_or_else(commands::help, Command::help),
-                ))
+                ));
             }
             (_, Some("--version")) if command.is_none() => {
-                return Ok(Parsed::Text(format!("{VERSION}\n")))
+                return Ok(Parsed::Text(format!("{VERSION}\n")));
             }
             (_, Some("--")) => {
                 takes_flags = false;

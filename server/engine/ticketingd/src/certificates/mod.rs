@@ -167,7 +167,7 @@ fn save(folder: &Path, credentials: &[(&str, Credential)]) -> Result<(), String>
 /// still read it.
 #[cfg(unix)]
 fn create(draft: &Path, replaced: &Path) -> io::Result<File> {
-    use std::os::unix::fs::{fchown, MetadataExt, OpenOptionsExt, PermissionsExt};
+    use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 
     let file = File::options()
         .write(true)

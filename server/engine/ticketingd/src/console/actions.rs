@@ -6,7 +6,7 @@ use ticketing_node::logger::{readable, unescape};
 
 use super::parameters::Parameters;
 use crate::admin::bookmarks::Bookmarks;
-use crate::admin::calls::{no_such_ticket, Call, Host, Progress, REASON_CHARS_MAX};
+use crate::admin::calls::{Call, Host, Progress, REASON_CHARS_MAX, no_such_ticket};
 use crate::admin::messages_gen::{DrainRequest, ForceReleaseRequest, Method, TransferLeadRequest};
 use crate::admin::request::Request;
 use crate::admin::{Code, Refusal};

@@ -11,16 +11,16 @@ use std::io::{self, Write};
 #[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{channel, Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant, SystemTime};
 
-use ring::digest::{digest, SHA256};
+use ring::digest::{SHA256, digest};
 use ticketing_table::constants_gen::CLIENT_LEASE_MS_DEFAULT;
 
 use super::os::system::random;
 use super::os::threads;
-use crate::settings::values::Address;
 use crate::settings::Settings;
+use crate::settings::values::Address;
 
 /// Not TMPDIR, because a shell may have it and cron may not.
 const FOLDER: &str = "/tmp";

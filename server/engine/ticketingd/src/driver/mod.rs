@@ -19,8 +19,8 @@ mod take_over;
 
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::mpsc::{Receiver, Sender};
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 use mio::{Events, Interest, Poll, Waker};
@@ -44,13 +44,13 @@ use self::os::source::Source;
 use self::os::system::{self, clock_ns};
 use self::reloading::files::{self, Update, Watcher};
 use self::reloading::reloader::Reloader;
-use self::take_over::{Wait, WHY_WAITING};
+use self::take_over::{WHY_WAITING, Wait};
 use crate::backend::Backend;
 use crate::failure::Failure;
+use crate::settings::Settings;
 use crate::settings::restarts::is_lasting;
 use crate::settings::tls::{Tls, TlsFiles};
 use crate::settings::values::Address;
-use crate::settings::Settings;
 
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;

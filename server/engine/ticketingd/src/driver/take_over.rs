@@ -17,8 +17,7 @@ impl Wait {
     /// Begin a wait if there is a note of other data, and log the reason.
     pub fn begin(notes: &AddressNotes, log: &mut Logger) -> Option<Self> {
         let Ok(found) = notes.others.recv_timeout(TIMEOUT) else {
-            let text =
-                "/tmp doesn't answer, so this server can't tell whether the last one at its \
+            let text = "/tmp doesn't answer, so this server can't tell whether the last one at its \
                         address had other data";
             log.always(Level::Warning, "other_data", text, Vec::new());
             return None;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::reader::{statements, Statement, LINE_ENDS};
+use super::reader::{LINE_ENDS, Statement, statements};
 use crate::settings::as_written::{is_wrapped, trimmed};
-use crate::settings::sources::{all_variables, OTHER_VARIABLES};
+use crate::settings::sources::{OTHER_VARIABLES, all_variables};
 
 const PREFIX: &str = "TICKETING_";
 const BACKUP_VARIABLES: [&str; 2] = ["BACKUP_DIR", "BACKUP_KEEP"];

@@ -15,9 +15,9 @@ use ticketing_node::explain;
 
 use crate::failure::Failure;
 use crate::settings::as_written::trimmed;
-use crate::settings::error::{wrong, Checked};
+use crate::settings::error::{Checked, wrong};
 use crate::settings::lines;
-use crate::settings::sources::{variable, Given};
+use crate::settings::sources::{Given, variable};
 
 /// Names the file that the unit has opened as standard input. The server's user may not be able to
 /// open it, and only the exit code of the main process can keep systemd from trying again.

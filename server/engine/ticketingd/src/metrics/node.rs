@@ -4,7 +4,7 @@ use ticketing_node::cluster::comparisons::Comparisons;
 use ticketing_node::cluster::status::{ClusterStatus, Kind, MemberStatus};
 use ticketing_node::fields::hex;
 
-use super::{m, seconds, Page};
+use super::{Page, m, seconds};
 use crate::backend::NodeReport;
 
 pub(super) fn write(page: &mut Page, node: &NodeReport, now: u64) {

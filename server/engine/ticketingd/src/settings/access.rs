@@ -9,7 +9,7 @@ use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::KEY_BYTES_MAX;
 
 use super::error::Checked;
-use super::lines::{self, cut, is_invisible, is_name, Parsed};
+use super::lines::{self, Parsed, cut, is_invisible, is_name};
 use super::privileges::{Privilege, Privileged};
 use super::secrets;
 

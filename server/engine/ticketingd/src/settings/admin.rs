@@ -8,7 +8,7 @@ use ticketing_table::constants_gen::{SECRET_BYTES_MAX, SECRET_BYTES_WARN};
 
 use super::error::Checked;
 use super::lines::Parsed;
-use super::sources::{Given, ADMIN_SECRET_VARIABLE};
+use super::sources::{ADMIN_SECRET_VARIABLE, Given};
 use super::tls::TlsFiles;
 use super::values::Address;
 use super::{load_secrets, secrets, tls_files};

@@ -6,8 +6,8 @@ use std::sync::mpsc::Sender;
 use ticketing_node::dispatcher::Secret;
 use ticketing_node::formats_gen::*;
 
-use super::error::{wrong, Checked};
-use super::sources::{Given, CLUSTER_SECRET_VARIABLE};
+use super::error::{Checked, wrong};
+use super::sources::{CLUSTER_SECRET_VARIABLE, Given};
 use super::tls::TlsFiles;
 use super::values::Address;
 use super::{load_secrets, names_data_dir, secrets, tls_files};

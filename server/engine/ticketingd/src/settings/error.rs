@@ -4,7 +4,7 @@ use std::path::Path;
 use std::{fmt, io};
 
 use super::permissions::unreadable;
-use crate::failure::{lacks_descriptors, Failure};
+use crate::failure::{Failure, lacks_descriptors};
 
 pub type Checked<T> = Result<T, SettingsError>;
 

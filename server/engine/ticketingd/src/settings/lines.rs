@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ticketing_table::constants_gen::SECRET_FILE_BYTES_MAX;
 
-use super::error::{wrong, Checked, SettingsError};
+use super::error::{Checked, SettingsError, wrong};
 
 /// A value, or the reason why the contents of a file are refused.
 pub type Parsed<T> = Result<T, String>;

@@ -5,10 +5,10 @@ mod within_cap;
 
 use ticketing_node::dispatcher::Limits;
 
-use super::error::{wrong, Checked};
+use super::error::{Checked, wrong};
 use super::memory_caps::allowed;
 use super::sources::Given;
-use super::values::{show_size, GIB, MIB};
+use super::values::{GIB, MIB, show_size};
 
 const LEAST_BYTES: u64 = 128 * MIB;
 /// The process, its reused buffers, and the replies to one turn of `inspect` requests.

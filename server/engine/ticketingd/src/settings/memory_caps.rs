@@ -13,7 +13,7 @@ mod linux {
     use std::fs::read_to_string;
     use std::path::Path;
 
-    use rustix::process::{getrlimit, Resource};
+    use rustix::process::{Resource, getrlimit};
 
     /// Control groups of version 1 show a number above this if they have no limit.
     const UNLIMITED_BYTES: u64 = 1 << 62;

@@ -25,7 +25,7 @@ pub mod values;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{channel, Receiver, Sender};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use ticketing_node::dispatcher::{Limits, Secret};
 use ticketing_node::logger::Level;
@@ -36,7 +36,7 @@ use self::access::Access;
 use self::admin::AdminSettings;
 use self::as_written::{for_shell, is_wrapped, trimmed};
 use self::cluster::ClusterSettings;
-use self::error::{wrong, Checked, SettingsError};
+use self::error::{Checked, SettingsError, wrong};
 use self::memory::Budget;
 use self::permissions::unreadable;
 use self::privileges::{Privilege, Privileged};
@@ -309,7 +309,7 @@ fn load_secrets(
              --{setting}"
         )),
         (None, Some(_)) => Ok(vec![
-            Secret::new("default", value).map_err(|why| format!("{variable}: {why}"))?
+            Secret::new("default", value).map_err(|why| format!("{variable}: {why}"))?,
         ]),
     }
 }
@@ -385,7 +385,7 @@ fn named_data_dir(given: &Given, path: PathBuf) -> Checked<Option<PathBuf>> {
                 "{}: {path:?} {}",
                 given.called("data-dir"),
                 unreadable(&path, &error)
-            ))
+            ));
         }
         Err(_) if parent.is_dir() => return Ok(Some(path)),
         Err(_) => (

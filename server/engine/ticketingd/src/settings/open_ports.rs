@@ -1,9 +1,9 @@
 //! Refuses ports that would admit strangers, or send keys to other machines in plain text.
 
-use super::error::Checked;
-use super::sources::{Given, CLUSTER_SECRET_VARIABLE};
-use super::values::Address;
 use super::Settings;
+use super::error::Checked;
+use super::sources::{CLUSTER_SECRET_VARIABLE, Given};
+use super::values::Address;
 
 const OR_PLAINTEXT: &str =
     "; or, if you trust the network, --allow-plaintext on (TICKETING_ALLOW_PLAINTEXT=on)";

@@ -90,7 +90,7 @@ mod unix {
     use std::os::unix::fs::{FileTypeExt, MetadataExt};
     use std::path::{Path, PathBuf};
 
-    use rustix::fs::{access, statvfs, Access, StatVfsMountFlags};
+    use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
     use rustix::process::geteuid;
     use ticketing_node::formats_gen::{IDENTITY_FILE, REPLACED_FILE, SEGMENT_PREFIX};
     use ticketing_node::storage::names::is_snapshot;

@@ -8,7 +8,7 @@ use ticketing_node::dispatcher::Limits;
 use ticketing_node::formats_gen::IDENTITY_FILE;
 use ticketing_table::constants_gen::CLIENT_LEASE_MS_DEFAULT;
 
-use super::error::{wrong, Checked};
+use super::error::{Checked, wrong};
 use super::permissions::directory_obstacle;
 use super::sources::Given;
 use super::values::Address;

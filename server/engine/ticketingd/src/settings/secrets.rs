@@ -7,8 +7,8 @@ use std::path::Path;
 use ticketing_node::dispatcher::Secret;
 use ticketing_table::constants_gen::SECRET_BYTES_WARN;
 
-use super::error::{wrong, Checked};
-use super::lines::{self, cut, is_invisible, is_name, Parsed};
+use super::error::{Checked, wrong};
+use super::lines::{self, Parsed, cut, is_invisible, is_name};
 
 const ADVISED_BYTES: usize = SECRET_BYTES_WARN as usize;
 const EXACT_HINT: &str = ". To use a secret exactly as it is written, write `NAME:exact SECRET`";

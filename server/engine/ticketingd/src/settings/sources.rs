@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use ticketing_table::patterns::KeyPatterns;
 
 use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed, variable_name};
-use super::error::{wrong, Checked};
+use super::error::{Checked, wrong};
 use super::mix_ups;
-use super::table::{Kind, Setting, REFUSED, SETTINGS};
+use super::table::{Kind, REFUSED, SETTINGS, Setting};
 use super::values::{self, Address};
 
 pub const SECRET_VARIABLE: &str = "TICKETING_SECRET";

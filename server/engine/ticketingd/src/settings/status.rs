@@ -6,7 +6,7 @@ use ticketing_node::dispatcher::Secret;
 
 use super::error::Checked;
 use super::sources::Given;
-use super::{secrets, Settings};
+use super::{Settings, secrets};
 
 pub struct StatusSettings {
     /// `/status` shows keys, so a server in memory mode has it only on request.

@@ -71,7 +71,7 @@ impl Kind {
                 return words
                     .iter()
                     .position(|&word| word == text)
-                    .map(|at| at as u64)
+                    .map(|at| at as u64);
             }
             _ => return None,
         };
@@ -84,8 +84,8 @@ impl Kind {
             Kind::HttpAddresses | Kind::AdminAddresses if text == "off" => return Some(found),
             Kind::OneAddress => {
                 return Some(vec![
-                    Address::parse_remote(text).filter(|_| !text.contains(','))?
-                ])
+                    Address::parse_remote(text).filter(|_| !text.contains(','))?,
+                ]);
             }
             _ => {}
         }
@@ -279,13 +279,13 @@ impl Address {
             None if host.is_empty()
                 || host.contains(|letter: char| letter == ':' || !letter.is_ascii_graphic()) =>
             {
-                return None
+                return None;
             }
             None if host
                 .split_terminator('.')
                 .any(|label| !(1..=63).contains(&label.len())) =>
             {
-                return None
+                return None;
             }
             None => host,
         };

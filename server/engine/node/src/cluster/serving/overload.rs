@@ -6,7 +6,7 @@ use ticketing_table::slab::NONE;
 use ticketing_table::weight::Load;
 use ticketing_table::wire::{self, Command};
 
-use super::{client_of, Serving};
+use super::{Serving, client_of};
 use crate::cluster::turn_queue::TurnRun;
 use crate::dispatcher::Dispatcher;
 

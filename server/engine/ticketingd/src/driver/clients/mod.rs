@@ -18,7 +18,7 @@ use super::os::listener::{Accepted, Listener};
 use super::os::socket::Socket;
 use super::os::source::Source;
 use super::os::system::{self, clock_ns};
-use crate::settings::tls::{explain, Configs};
+use crate::settings::tls::{Configs, explain};
 
 const ACCEPTS_PER_TURN: usize = 64;
 /// The input per turn that busy connections share. Each gets at least `SMALL_READ_BYTES`.

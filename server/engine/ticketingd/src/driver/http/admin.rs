@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use mio::event::Event;
 use mio::Registry;
-use ticketing_node::logger::{Level, Logger, Value};
+use mio::event::Event;
 use ticketing_node::SECOND;
+use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
@@ -19,14 +19,14 @@ use crate::admin::request::{Denial, Peer, Reader, Request};
 use crate::admin::response::Response;
 use crate::backend::Backend;
 use crate::driver::os::listener::{Accepted, Listener};
-use crate::driver::os::shortage::{share, KEPT_FOR_ADMIN};
+use crate::driver::os::shortage::{KEPT_FOR_ADMIN, share};
 use crate::driver::os::socket::Socket;
 use crate::driver::os::source::Source;
 use crate::driver::os::system::{clock_ns, host_name};
 use crate::failure::Failure;
 use crate::settings::admin::AdminSettings;
 use crate::settings::tls::certificate::Certificate;
-use crate::settings::tls::{explain, Configs};
+use crate::settings::tls::{Configs, explain};
 
 const CONNECTIONS_MAX: usize = 64;
 const ACCEPTS_PER_TURN: usize = 8;

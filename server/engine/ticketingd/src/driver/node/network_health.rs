@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ticketing_node::SECOND;
 use ticketing_node::cluster::comparisons::Comparisons;
 use ticketing_node::cluster::status::leader_slot;
 use ticketing_node::logger::{Fields, Level, Logger, Value};
 use ticketing_node::raft::core::Raft;
 use ticketing_node::raft::step_down::Cause;
 use ticketing_node::raft::timing::Timing;
-use ticketing_node::SECOND;
 use ticketing_table::table::MS;
 
 use super::peers::Peers;
@@ -24,8 +24,7 @@ const SLOW_PEER_NS: u64 = 150 * MS;
 const REPEAT_NS: u64 = 60 * SECOND;
 const MTU: &str =
     "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels";
-const DIFFER: &str =
-    "this node and that peer disagree about who holds which key, so the cluster may grant keys \
+const DIFFER: &str = "this node and that peer disagree about who holds which key, so the cluster may grant keys \
      that are still held. Unless all leases from earlier leaders have ended, recover the cluster \
      with --restart-grace and --tokens-above; see 'Replicas differ' in the troubleshooting guide";
 

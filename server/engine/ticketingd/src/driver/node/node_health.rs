@@ -14,10 +14,10 @@ use ticketing_node::dispatcher::Mode;
 use ticketing_node::logger::{Fields, Level, Logger, Value};
 use ticketing_node::storage::directory::START_EMPTY;
 use ticketing_node::storage::store::is_full;
-use ticketing_node::{explain, SECOND};
+use ticketing_node::{SECOND, explain};
 use ticketing_table::table::MS;
 
-use super::network_health::{too_far, Findings, NetworkHealth};
+use super::network_health::{Findings, NetworkHealth, too_far};
 use super::peers::Peers;
 use crate::driver::os::socket::Socket;
 use crate::settings::permissions::inode_hint;
@@ -195,8 +195,7 @@ impl NodeHealth {
         let tickets =
             (node.replica().table.tickets.len() as u64 + ended).saturating_sub(totals.grants);
         if node.settings.is_durable_alone && tickets > 0 {
-            let text =
-                "the tickets from before this start hold their keys until they are released \
+            let text = "the tickets from before this start hold their keys until they are released \
                         or their leases end";
             let fields = [vec![("tickets", Value::plain(tickets))], self.path_field()].concat();
             self.log

@@ -10,9 +10,9 @@ use ticketing_node::cluster::values::{NodeSettings, SnapshotPolicy};
 use ticketing_node::explain;
 use ticketing_node::formats_gen::{IDENTITY_FILE, SETTING_ASIDE_FILE};
 use ticketing_node::logger::{Level, Logger};
-use ticketing_node::raft::configuration::{founding_version, Configuration};
+use ticketing_node::raft::configuration::{Configuration, founding_version};
 use ticketing_node::raft::messages::{Entry, FOUND, NOOP};
-use ticketing_node::storage::directory::{Directory, OpenError, KEEP_NEWER};
+use ticketing_node::storage::directory::{Directory, KEEP_NEWER, OpenError};
 use ticketing_node::storage::overlay_directory::OverlayDirectory;
 use ticketing_node::storage::stop_files::refuse_if_stopped;
 use ticketing_node::storage::store::{Opened, Sizes, Store};
@@ -22,10 +22,10 @@ use super::disk::{self, nesting};
 use crate::driver::os::socket::Socket;
 use crate::driver::os::system::{clock_ns, random, unix_ms};
 use crate::failure::Failure;
+use crate::settings::Settings;
 use crate::settings::as_written::{for_shell, program};
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::permissions::{directory_obstacle, directory_problem, inode_hint};
-use crate::settings::Settings;
 
 /// Tests that choose free ports leave a default directory for each, so its log starts small.
 const DEFAULT_DIR_FIRST_SEGMENT_BYTES: usize = 256 << 10;

@@ -2,8 +2,8 @@
 //! next turn.
 
 use std::io;
-use std::sync::mpsc::Sender;
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use mio::Waker;
@@ -205,14 +205,18 @@ impl NodeIo for RealIo {
 
     fn read_entries(&mut self, first: u64, last: u64) {
         let inbox = self.inbox.clone();
-        self.read_on(&self.reading, move |reader| loop {
-            match reader.read_entries(first, last, PIECE_BYTES) {
-                Err(error) if lacks_descriptors(&error) => inbox.put(Event::EntriesDelayed(error)),
-                result => {
-                    return Event::EntriesRead(first, result.map_err(|error| explain(&error)))
+        self.read_on(&self.reading, move |reader| {
+            loop {
+                match reader.read_entries(first, last, PIECE_BYTES) {
+                    Err(error) if lacks_descriptors(&error) => {
+                        inbox.put(Event::EntriesDelayed(error))
+                    }
+                    result => {
+                        return Event::EntriesRead(first, result.map_err(|error| explain(&error)));
+                    }
                 }
+                std::thread::sleep(RETRY_INTERVAL);
             }
-            std::thread::sleep(RETRY_INTERVAL);
         });
     }
 

@@ -1,6 +1,6 @@
 //! Tracks the callers that wait for a snapshot, such as a backup.
 
-use std::sync::mpsc::{channel, Sender};
+use std::sync::mpsc::{Sender, channel};
 
 use ticketing_node::cluster::values::File;
 

@@ -9,7 +9,7 @@ use socket2::{Domain, Socket, Type};
 
 use super::shortage;
 use super::socket::Stream;
-use crate::failure::{lacks_descriptors, Failure};
+use crate::failure::{Failure, lacks_descriptors};
 use crate::settings::permissions::socket_obstacle;
 use crate::settings::values::Address;
 

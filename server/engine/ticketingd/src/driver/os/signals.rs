@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::mpsc::{channel, RecvTimeoutError::Timeout};
+use std::sync::mpsc::{RecvTimeoutError::Timeout, channel};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 

@@ -69,11 +69,11 @@ mod platform {
     use std::os::unix::net::{SocketAddr, UnixDatagram};
     use std::path::Path;
 
-    use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
-    use rustix::time::{clock_gettime, ClockId};
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    use rustix::time::{ClockId, clock_gettime};
 
-    use ticketing_node::dispatcher::Limits;
     use ticketing_node::SECOND;
+    use ticketing_node::dispatcher::Limits;
 
     const FILES_BESIDE_CONNECTIONS: u64 = 256;
 

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::{channel, Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use ticketing_node::dispatcher::Secret;
 use ticketing_node::SECOND;
+use ticketing_node::dispatcher::Secret;
 
 use crate::driver::os::{system, threads};
 use crate::settings::access::{Access, Contents};
@@ -166,14 +166,16 @@ impl Watcher {
     ) -> io::Result<(Sender<()>, Receiver<Update>)> {
         let (ask, asked) = channel();
         let (updates, updated) = channel();
-        threads::start("watch", move || loop {
-            let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
-                Err(RecvTimeoutError::Disconnected) => return,
-                result => result.is_ok(),
-            };
-            for update in self.poll(is_asked, system::clock_ns()) {
-                _ = updates.send(update);
-                wake();
+        threads::start("watch", move || {
+            loop {
+                let is_asked = match asked.recv_timeout(POLL_INTERVAL) {
+                    Err(RecvTimeoutError::Disconnected) => return,
+                    result => result.is_ok(),
+                };
+                for update in self.poll(is_asked, system::clock_ns()) {
+                    _ = updates.send(update);
+                    wake();
+                }
             }
         })?;
         Ok((ask, updated))

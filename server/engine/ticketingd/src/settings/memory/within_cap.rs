@@ -5,9 +5,9 @@
 use ticketing_node::dispatcher::Limits;
 use ticketing_table::weight::{SETS_PERCENT, SHARED_TICKET_WEIGHT, WAITING_SET_WEIGHT};
 
-use super::{rounded_down, Budget};
+use super::{Budget, rounded_down};
 use crate::settings::sources::Given;
-use crate::settings::values::{show_size, MIB};
+use crate::settings::values::{MIB, show_size};
 
 /// The process under a flood of requests, with some connections.
 const BASE_BYTES: u64 = 16 * MIB;

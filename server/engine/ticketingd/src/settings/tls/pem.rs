@@ -61,7 +61,7 @@ pub fn certificates(content: &[u8]) -> Parsed<Vec<Certificate>> {
                 return Err(format!(
                     "line {line}: a {label} block can't be used; convert it with openssl pkcs7 \
                      -print_certs"
-                ))
+                ));
             }
             _ => continue,
         };
@@ -171,10 +171,10 @@ fn blocks(content: &[u8]) -> Parsed<Vec<Block>> {
                 None if is_end => {
                     return Err(format!(
                         "line {line}: the block that ends here has no BEGIN line"
-                    ))
+                    ));
                 }
                 None if !before.is_empty() => {
-                    return Err(format!("line {line}: there is text before -----BEGIN"))
+                    return Err(format!("line {line}: there is text before -----BEGIN"));
                 }
                 None => {
                     open = Some(Block {

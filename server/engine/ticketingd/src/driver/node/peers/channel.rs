@@ -1,10 +1,10 @@
 //! One connection to a peer, and its handshake.
 
+use ticketing_node::SECOND;
 use ticketing_node::formats_gen::{CHANNEL_RELAY, FRAME_BYTES_MAX, FRAME_PING, FRAME_REFUSED};
 use ticketing_node::peers::frames::{self, BadFrame, Frame, FrameReader};
 use ticketing_node::peers::handshake::Handshake;
-use ticketing_node::peers::hello::{wrong_protocol, Card, PeerRefused};
-use ticketing_node::SECOND;
+use ticketing_node::peers::hello::{Card, PeerRefused, wrong_protocol};
 
 use crate::driver::os::socket::Socket;
 use crate::settings::tls::explain_peer;
@@ -19,8 +19,7 @@ const EARLY_FRAMES_MAX: usize = 1024;
 const KEPT_BYTES: usize = 128 << 10;
 pub const TLS_TIMED_OUT: &str =
     "the TLS handshake timed out; check the network, and the load on both nodes";
-const TLS_HUNG_UP: &str =
-    "the TLS handshake failed: the peer hung up; its log says whether it timed out or has other \
+const TLS_HUNG_UP: &str = "the TLS handshake failed: the peer hung up; its log says whether it timed out or has other \
      TLS settings";
 
 /// Why a connection can't go on.

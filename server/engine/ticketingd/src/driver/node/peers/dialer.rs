@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Waker};
-use ticketing_node::{explain, SECOND};
+use ticketing_node::{SECOND, explain};
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
+use super::Numbers;
 use super::channel::TLS_TIMED_OUT;
 use super::names::PeerName;
-use super::Numbers;
 use crate::driver::os::source::Source;
 use crate::settings::values::Address;
 

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use mio::Waker;
-use ticketing_node::{explain, SECOND};
+use ticketing_node::{SECOND, explain};
 
 use crate::driver::os::system::look_up;
 use crate::driver::os::threads::{Task, Worker};

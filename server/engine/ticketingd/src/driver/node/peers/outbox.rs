@@ -12,7 +12,7 @@ use ticketing_node::cluster::values::File;
 use ticketing_node::formats_gen::FRAME_CHUNK;
 use ticketing_node::peers::frames;
 use ticketing_node::raft::messages::{
-    size_of_all, Body, Entry, InstallSnapshot, Message, Snapshot,
+    Body, Entry, InstallSnapshot, Message, Snapshot, size_of_all,
 };
 use ticketing_node::storage::reader::Reader;
 

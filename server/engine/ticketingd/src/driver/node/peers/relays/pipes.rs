@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use mio::event::Event;
 use mio::Registry;
+use mio::event::Event;
 use ticketing_node::cluster::relaying::host_of;
 use ticketing_node::logger::{Level, Logger, Value};
 use ticketing_table::deadlines::NEVER;
 use ticketing_table::table::MS;
 
 use super::super::Node;
-use super::pipe::{Pipe, CLIENT};
+use super::pipe::{CLIENT, Pipe};
 use crate::driver::os::system::clock_ns;
 use crate::settings::tls::explain;
 
