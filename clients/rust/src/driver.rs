@@ -248,8 +248,8 @@ impl Driver {
             .log
             .into_iter()
             .for_each(|(level, text)| write(after.runtime.as_ref(), level, text));
-        if let (true, Some(events), Some(runtime)) =
-            (after.has_events, &self.events, &after.runtime)
+        if after.has_events
+            && let (Some(events), Some(runtime)) = (&self.events, &after.runtime)
         {
             events.start_delivery(runtime);
         }
@@ -273,8 +273,8 @@ impl Driver {
                 Effect::Lost(cell, loss) => after.wakers.extend(cell.settle(loss)),
                 Effect::Notify(event) => {
                     after.has_events = true;
-                    if let Some(warning) =
-                        self.events.as_ref().and_then(|events| events.push(event))
+                    if let Some(events) = &self.events
+                        && let Some(warning) = events.push(event)
                     {
                         after.log.push((Level::WARN, warning));
                     }

@@ -300,12 +300,13 @@ impl LinkContext<'_> {
         let link = &mut *self.link;
         if link.is_scout(serial) {
             self.scout_resolving(now_ns);
-        } else if serial == link.serial && link.state == LinkState::Connecting {
-            if let Some(host) = link.rounds.endpoint().and_then(Endpoint::name) {
-                link.state = LinkState::Resolving;
-                let due_ns = link.names.look_up(host, self.effects, now_ns);
-                self.set_link_deadline(due_ns);
-            }
+        } else if serial == link.serial
+            && link.state == LinkState::Connecting
+            && let Some(host) = link.rounds.endpoint().and_then(Endpoint::name)
+        {
+            link.state = LinkState::Resolving;
+            let due_ns = link.names.look_up(host, self.effects, now_ns);
+            self.set_link_deadline(due_ns);
         }
     }
 

@@ -233,16 +233,14 @@ impl Core {
     /// core.
     pub(crate) fn reap(&mut self) {
         while let Some(key) = self.to_reap.pop() {
-            if self
-                .requests
-                .get(key)
-                .is_some_and(|request| request.settled && !request.is_pending)
+            if let Some(request) = self.requests.get(key)
+                && request.settled
+                && !request.is_pending
+                && let Some(mut request) = self.requests.remove(key)
             {
-                if let Some(mut request) = self.requests.remove(key) {
-                    self.deadlines.clear(&mut request.alarm);
-                    if let Some(ticket) = request.ticket {
-                        self.unref_ticket(ticket);
-                    }
+                self.deadlines.clear(&mut request.alarm);
+                if let Some(ticket) = request.ticket {
+                    self.unref_ticket(ticket);
                 }
             }
         }

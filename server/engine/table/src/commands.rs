@@ -552,11 +552,11 @@ impl Table {
         let connection = link.number;
         let client = link.client;
         self.connections.insert(connection, number);
-        if let Some(older) = self.clients.insert(client, number) {
-            if older != number {
-                self.links[older].is_current = false;
-                self.free_link_if_unused(older);
-            }
+        if let Some(older) = self.clients.insert(client, number)
+            && older != number
+        {
+            self.links[older].is_current = false;
+            self.free_link_if_unused(older);
         }
     }
 

@@ -132,10 +132,8 @@ impl Guards {
         };
         // An attacker may point a domain at this server. Requests from the attacker's page then
         // carry that domain.
-        if let Some(host) = request
-            .host
-            .as_ref()
-            .filter(|host| !guard.is_known_host(host))
+        if let Some(host) = &request.host
+            && !guard.is_known_host(host)
         {
             let text = format!(
                 "{} in the Host header is not a name of this server. Use localhost, this \

@@ -156,13 +156,13 @@ impl Leader {
                 return Some(Role::Follower);
             }
         }
-        if let Some(transfer) = self.transfer_target {
-            if now_ns >= transfer.until_ns {
-                self.transfer_target = None;
-                // The target may still be elected at any moment, so the leader lease can't resume.
-                if transfer.is_sent {
-                    return Some(Role::Follower);
-                }
+        if let Some(transfer) = self.transfer_target
+            && now_ns >= transfer.until_ns
+        {
+            self.transfer_target = None;
+            // The target may still be elected at any moment, so the leader lease can't resume.
+            if transfer.is_sent {
+                return Some(Role::Follower);
             }
         }
         if now_ns - self.rounds.begun_ns >= node.timing.heartbeat_ns {

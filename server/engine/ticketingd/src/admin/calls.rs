@@ -218,9 +218,8 @@ impl Call {
     }
 
     fn use_bookmark<T: Message>(&self, walk: &mut Walk<T>, items_in_table: usize) {
-        if let Some(rest) = self
-            .place(walk)
-            .and_then(|place| self.bookmarks.take(&place))
+        if let Some(place) = self.place(walk)
+            && let Some(rest) = self.bookmarks.take(&place)
         {
             walk.follow(rest, items_in_table);
         }

@@ -171,8 +171,8 @@ impl<T: prost::Message> Walk<T> {
         }
         if self.oldest.len() < self.wanted {
             self.oldest.push(found);
-        } else if let Some(mut youngest) =
-            self.oldest.peek_mut().filter(|youngest| found < **youngest)
+        } else if let Some(mut youngest) = self.oldest.peek_mut()
+            && found < *youngest
         {
             *youngest = found;
         }

@@ -45,8 +45,8 @@ impl<T: Listed, F: Fn(u64, u32) -> Result<Page<T>, Error>> Listing<F> {
     pub fn collect(&mut self, after: u64, wanted: u64) -> Result<Page<T>, Error> {
         let resume = self.first.map(|_| after);
         let mut all = self.fetch(after, wanted, resume)?;
-        while let (Some(after), missing @ 1..) =
-            (all.after, wanted.saturating_sub(all.items.len() as u64))
+        while let Some(after) = all.after
+            && let missing @ 1.. = wanted.saturating_sub(all.items.len() as u64)
         {
             let next = self.fetch(after, missing, resume)?;
             all.items.extend(next.items);

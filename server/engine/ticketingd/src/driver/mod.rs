@@ -217,10 +217,8 @@ impl Server<NodeDriver> {
             &mut self.buffer,
             now,
         ));
-        while let Some(arrival) = self
-            .core
-            .peers_mut()
-            .and_then(|peers| peers.relays.arrivals.pop())
+        while let Some(peers) = self.core.peers_mut()
+            && let Some(arrival) = peers.relays.arrivals.pop()
         {
             self.due_ns = now;
             self.clients

@@ -148,9 +148,8 @@ impl NodeHealth {
                 "the disk has not finished a write in {} s",
                 raft.timing.sync_dead_ns as f64 / 1e9
             ))
-        } else if let Some(slot) = peers
-            .filter(|_| !raft.is_leader())
-            .and_then(|peers| peers.awaited_slot(now))
+        } else if !raft.is_leader()
+            && let Some(slot) = peers.and_then(|peers| peers.awaited_slot(now))
         {
             Some(format!(
                 "the first DNS look-up of the node in slot {slot} is still running"
