@@ -7,7 +7,7 @@ use std::time::Duration;
 use support::Server;
 use ticketing::{Builder, FakeClient, Kind, blocking};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[test]
 fn threads_acquire_a_key_in_turn() {

@@ -12,7 +12,7 @@ use support::{Server, patience, units};
 use ticketing::{Client, blocking};
 use tokio::runtime::Builder;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const URL_VARIABLE: &str = "TEST_EXITS_URL";
 
 /// Runs `program` on the main thread of a new process, and checks how many tickets it leaves. It

@@ -12,7 +12,7 @@ use support::{Server, patience, units};
 use ticketing::{Client, Kind, blocking};
 use tokio::runtime::Builder;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// REQ-HOST-APART
 #[test]

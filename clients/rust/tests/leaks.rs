@@ -108,7 +108,7 @@ fn dropped_clients(server: &Server) {
     let client = blocking::Client::connect(&server.url).expect("a client");
     let ticket = client
         .acquire("k")
-        .lease(Duration::from_secs(60))
+        .lease(Duration::from_mins(1))
         .wait()
         .expect("a ticket");
     drop(client);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use support::{Folder, Server, patience};
 use ticketing::{Client, Kind, Ticket};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 fn unpack(kind: Kind, result: ticketing::Result<impl Sized>) {
     match result {

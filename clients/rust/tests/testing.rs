@@ -18,7 +18,7 @@ fn a_key_is_held_until_it_is_released() -> Result<()> {
         .acquire_set(["b", "a"])
         .lease(Duration::from_millis(1))
         .wait()?;
-    assert!(ticket.remaining() > Duration::from_secs(3600));
+    assert!(ticket.remaining() > Duration::from_hours(1));
     ticket.extend(None)?;
     assert!(client.try_acquire("b").call()?.is_none());
     let error = client.acquire("a").wait().unwrap_err();
@@ -43,7 +43,7 @@ async fn a_ticket_reports_the_lease_of_its_call() -> Result<()> {
     assert_eq!(ticket.lease(), lease);
     let adopted = client.adopt(ticket.hand_over()?).lease(2 * lease).await?;
     assert_eq!(adopted.lease(), 2 * lease);
-    assert!(adopted.remaining() > Duration::from_secs(3600));
+    assert!(adopted.remaining() > Duration::from_hours(1));
     Ok(())
 }
 

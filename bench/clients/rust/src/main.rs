@@ -50,7 +50,7 @@ where
         .collect();
     let mut times = Vec::new();
     for task in tasks {
-        times.extend(task.await??.windows(2).map(|ends| ends[1] - ends[0]));
+        times.extend(task.await??.array_windows().map(|&[from, to]| to - from));
     }
     let pairs = times.len();
     let (per_s, cpu) = (

@@ -522,11 +522,8 @@ impl Expired {
         self.by_token.insert(token, key);
         self.oldest.push_back((expires_ns, token));
         let mut forgotten = Vec::new();
-        while let Some(&(oldest_ns, token)) = self.oldest.front() {
-            if expires_ns - oldest_ns <= EXPIRED_KEPT_NS {
-                break;
-            }
-            self.oldest.pop_front();
+        let is_old = |(oldest_ns, _): &mut (i64, u64)| expires_ns - *oldest_ns > EXPIRED_KEPT_NS;
+        while let Some((_, token)) = self.oldest.pop_front_if(is_old) {
             forgotten.extend(self.by_token.remove(&token));
         }
         forgotten

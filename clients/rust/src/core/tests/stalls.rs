@@ -125,7 +125,7 @@ fn wait_lost_sees_the_end_of_the_lease_without_a_timer() {
         let key = inner.core.held[&ticket.token()];
         inner.core.tickets[key].expires_ns = now_ns + 20 * NS_PER_MS;
     });
-    let (began, timeout) = (Instant::now(), Duration::from_secs(60));
+    let (began, timeout) = (Instant::now(), Duration::from_mins(1));
     let error = ticket.wait_lost(timeout).expect("a loss");
     assert!(began.elapsed() < timeout);
     assert_eq!(error.lost_reason(), Some(LostReason::Expired));

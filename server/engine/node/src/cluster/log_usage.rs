@@ -89,10 +89,9 @@ impl LogUsage {
         }
         while self
             .group_ends
-            .front()
-            .is_some_and(|&end| end <= entry.index)
+            .pop_front_if(|end| *end <= entry.index)
+            .is_some()
         {
-            self.group_ends.pop_front();
             self.position += GROUP_BYTES;
         }
     }
