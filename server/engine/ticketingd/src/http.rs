@@ -206,14 +206,16 @@ impl Guards {
                 deny(FORBIDDEN, text, None)
             }
             Ok(None) if !is_local || request.is_forwarded => {
-                let text = "Only this machine can see keys and clients. To allow others, such as the \
-                        host of a container, start the server with --http-token-file.";
+                let text = "\
+                    Only this machine can see keys and clients. To allow others, such as the \
+                    host of a container, start the server with --http-token-file.";
                 deny(FORBIDDEN, text, None)
             }
             Ok(_) => Ok(()),
             Err(_) => {
-                let text = "This page needs the header 'Authorization: Bearer TOKEN', with the token from \
-                 --http-token-file.";
+                let text = "\
+                    This page needs the header 'Authorization: Bearer TOKEN', with the token from \
+                    --http-token-file.";
                 deny(UNAUTHORIZED, text, Some("http_unauthorized"))
             }
         }

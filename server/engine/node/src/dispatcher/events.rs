@@ -11,9 +11,11 @@ use crate::logger::{Fields, Level, Value};
 const TOP_USER_KEPT_NS: u64 = 10 * SECOND;
 /// Waiters behind short holds have a rate limit of their own, so that they can't hide a slow hold.
 const SHORT_HOLDS: &str = "short_holds";
-const GRACE_TOO_SHORT: &str = "a client still uses a ticket that this server has forgotten, and grants have begun, so \
+const GRACE_TOO_SHORT: &str = "\
+    a client still uses a ticket that this server has forgotten, and grants have begun, so \
     its key may have two holders; set --restart-grace to your longest lease";
-const KEY_STUCK: &str = "this holder keeps others out and still renews its ticket; if it hangs, stop it; if it is \
+const KEY_STUCK: &str = "\
+    this holder keeps others out and still renews its ticket; if it hangs, stop it; if it is \
     meant to hold the key for so long, add the key to --long-held-keys";
 
 impl<S, M: Mode> Dispatcher<S, M> {

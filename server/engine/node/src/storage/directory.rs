@@ -5,13 +5,15 @@ use std::io;
 use crate::formats_gen::TEMPORARY_SUFFIX;
 
 /// The advice for a directory that is beyond repair.
-pub const START_EMPTY: &str = "If the other nodes have a leader, move this directory away and start with an empty one, on \
-     this node only; it then copies their state. The admin command `set-aside` does that, even on \
-     a mount point. Never empty a majority of the nodes, or a server without a cluster, because \
-     held keys would be granted again: use the admin command `recover` on an intact node, or \
-     `restore`";
+pub const START_EMPTY: &str = "\
+    If the other nodes have a leader, move this directory away and start with an empty one, on \
+    this node only; it then copies their state. The admin command `set-aside` does that, even on \
+    a mount point. Never empty a majority of the nodes, or a server without a cluster, because \
+    held keys would be granted again: use the admin command `recover` on an intact node, or \
+    `restore`";
 /// The advice for a directory that a newer release has written.
-pub const KEEP_NEWER: &str = "Start the newer release again, and keep this directory, because an empty server would \
+pub const KEEP_NEWER: &str = "\
+    Start the newer release again, and keep this directory, because an empty server would \
     grant held keys again. To go back, restore a backup from before the upgrade";
 
 /// The reason why a directory can't be opened.

@@ -26,8 +26,9 @@ const SNAPSHOT_TIMEOUT_NS: u64 = 120 * SECOND;
 const NO_LEADER_YET: &str = "this node hasn't caught up with a leader since it started, so its \
                              backup could lack tickets; wait, or use another node. Use `recover` \
                              only if a majority of the nodes is lost for good";
-const LOG_NOT_APPLIED: &str = "this server hasn't applied its log since it started, so its backup could lack tickets; \
-     try again, or see the server's log";
+const LOG_NOT_APPLIED: &str = "\
+    this server hasn't applied its log since it started, so its backup could lack tickets; \
+    try again, or see the server's log";
 
 /// Tells this process from the one before a restart.
 static RUN_ID: LazyLock<u64> = LazyLock::new(|| {

@@ -167,8 +167,9 @@ impl<'a> Head<'a> {
         } else if self.peer.may_be_rebound
             && !self.all("host").all(|host| guard.is_known_host(host))
         {
-            let text = "the Host header is not a name of this server; use localhost, this machine's \
-                 name or an IP address";
+            let text = "\
+                the Host header is not a name of this server; use localhost, this machine's \
+                name or an IP address";
             ("421 Misdirected Request", text.into())
         } else if self.parsed.method != Some("POST") {
             (

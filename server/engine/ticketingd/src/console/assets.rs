@@ -8,9 +8,10 @@ pub struct Asset {
 }
 
 /// With Trusted Types, not even a bug in a script can cause a key to be rendered as HTML.
-pub const POLICY: &str = "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
-     img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
-     frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'\r\n";
+pub const POLICY: &str = "\
+    Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; \
+    frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'\r\n";
 
 macro_rules! assets {
     ($($content_type:literal: $($name:literal),+;)+) => {

@@ -24,9 +24,10 @@ const SLOW_PEER_NS: u64 = 150 * MS;
 const REPEAT_NS: u64 = 60 * SECOND;
 const MTU: &str =
     "small packets pass and large ones don't, so check the MTU of the nodes' networks and tunnels";
-const DIFFER: &str = "this node and that peer disagree about who holds which key, so the cluster may grant keys \
-     that are still held. Unless all leases from earlier leaders have ended, recover the cluster \
-     with --restart-grace and --tokens-above; see 'Replicas differ' in the troubleshooting guide";
+const DIFFER: &str = "\
+    this node and that peer disagree about who holds which key, so the cluster may grant keys \
+    that are still held. Unless all leases from earlier leaders have ended, recover the cluster \
+    with --restart-grace and --tokens-above; see 'Replicas differ' in the troubleshooting guide";
 
 /// Return the longest round trip to a quorum with which the leader lease is renewed before it ends,
 /// without a timeout extension.

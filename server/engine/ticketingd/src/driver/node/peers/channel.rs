@@ -19,8 +19,9 @@ const EARLY_FRAMES_MAX: usize = 1024;
 const KEPT_BYTES: usize = 128 << 10;
 pub const TLS_TIMED_OUT: &str =
     "the TLS handshake timed out; check the network, and the load on both nodes";
-const TLS_HUNG_UP: &str = "the TLS handshake failed: the peer hung up; its log says whether it timed out or has other \
-     TLS settings";
+const TLS_HUNG_UP: &str = "\
+    the TLS handshake failed: the peer hung up; its log says whether it timed out or has other \
+    TLS settings";
 
 /// Why a connection can't go on.
 pub enum ChannelError {
