@@ -203,16 +203,19 @@ async def _is_set_in_time(event: asyncio.Event) -> bool:
 
 
 def _place(address: Address) -> tuple[str, str]:
-    """Return the port with its network, or a digest of the socket's path, and the host."""
+    """Return the port with its network, or the socket's digest with its folder, and the host."""
     if address.is_unix:
-        path = os.fsencode(os.path.realpath(address.path))
-        return hashlib.sha256(path).hexdigest()[:16], _ANY_HOST
-    return f"{address.port}.{_network()}", _ANY_HOST if address.is_wildcard else address.host
+        path = os.path.realpath(address.path)
+        digest = hashlib.sha256(os.fsencode(path)).hexdigest()[:16]
+        return f"{digest}.{_inode(os.path.dirname(path))}", _ANY_HOST
+    host = _ANY_HOST if address.is_wildcard else address.host
+    return f"{address.port}.{_inode('/proc/self/ns/net')}", host
 
 
-def _network() -> int:
-    """Return the number of the network namespace, because containers may share /tmp."""
+def _inode(path: str) -> str:
+    """Identify a folder or a network namespace, because containers may share /tmp."""
     try:
-        return os.stat("/proc/self/ns/net").st_ino
+        found = os.stat(path)
     except OSError:
-        return 0
+        return "0"
+    return f"{found.st_dev}-{found.st_ino}"

@@ -45,11 +45,21 @@ def awaited_note(server: Server) -> tuple[Path, float]:
 
 
 def plant_note(address: str, left_s: float, host: str = "any") -> Path:
-    network = os.stat("/proc/self/ns/net").st_ino if sys.platform == "linux" else 0
+    found = os.stat("/proc/self/ns/net") if sys.platform == "linux" else None
+    network = f"{found.st_dev}-{found.st_ino}" if found else 0
     note = Path(f"/tmp/.ticketing-note,{address.rpartition(':')[2]}.{network},{host},1,{left_s}")
     note.touch()
     os.utime(note, (0, time.time() + left_s))
     return note
+
+
+def has_note(folder: Path) -> bool:
+    """Return whether a note names data in this folder."""
+    for note in Path("/tmp").glob(".ticketing-note,*"):
+        with suppress(OSError):
+            if os.fsencode(f"{folder}/") in note.read_bytes():
+                return True
+    return False
 
 
 def assert_grants_at_once(server: Server) -> None:
@@ -181,6 +191,21 @@ def test_it_ignores_a_server_at_the_same_port_of_another_network(program, tmp_pa
         eventually(lambda: notes_at(address), "the neighbour leaves a note")
         isolated = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
         with closing(bare([*isolated, *program], tmp_path / "second", listen=address)) as server:
+            server.begin()
+            eventually(lambda: server.logged("other_data| is ready| has started"), "it starts")
+            assert not server.logged("other_data")
+
+
+@needs_root
+def test_it_ignores_a_server_at_the_same_path_of_another_volume(program, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("s")
+    listen = f"unix:{folder}/s"
+    with bare(program, folder / "home", listen=listen) as neighbour:
+        hold_a_key(neighbour)
+        eventually(lambda: has_note(folder), "the neighbour leaves a note")
+        mount = f'mount -t tmpfs none {folder} && exec "$@"'
+        isolated = ["unshare", "--mount", "sh", "-c", mount, "sh"]
+        with closing(bare([*isolated, *program], folder / "other", listen=listen)) as server:
             server.begin()
             eventually(lambda: server.logged("other_data| is ready| has started"), "it starts")
             assert not server.logged("other_data")

@@ -87,7 +87,7 @@ impl AddressNotes {
 
 /// One of the server's addresses.
 struct Place {
-    /// The port with its network, or a digest of the socket's path.
+    /// The port with its network, or a digest of the socket's path with its folder.
     name: String,
     host: String,
     note: Option<(PathBuf, File)>,
@@ -95,6 +95,7 @@ struct Place {
 
 impl Place {
     fn of(address: &Address) -> Self {
+        let network = || inode(Path::new("/proc/self/ns/net"));
         let (name, host) = match address {
             Address::Tcp(host, port) if host == "0.0.0.0" || host == "::" => {
                 (format!("{port}.{}", network()), ANY_HOST)
@@ -104,7 +105,8 @@ impl Place {
                 let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
                 let sum = digest(&SHA256, path.as_os_str().as_encoded_bytes());
                 let digits = sum.as_ref()[..8].iter().map(|byte| format!("{byte:02x}"));
-                (digits.collect(), ANY_HOST)
+                let folder = inode(path.parent().unwrap_or(&path));
+                (format!("{}.{folder}", String::from_iter(digits)), ANY_HOST)
             }
         };
         Place {
@@ -216,15 +218,15 @@ impl Files {
     }
 }
 
-/// Return the number of the network namespace, because containers may share /tmp.
+/// Identify a folder or a network namespace, because containers may share /tmp.
 #[cfg(unix)]
-fn network() -> u64 {
-    fs::metadata("/proc/self/ns/net").map_or(0, |found| found.ino())
+fn inode(path: &Path) -> String {
+    fs::metadata(path).map_or("0".into(), |it| format!("{}-{}", it.dev(), it.ino()))
 }
 
 #[cfg(not(unix))]
-fn network() -> u64 {
-    0
+fn inode(_: &Path) -> String {
+    "0".into()
 }
 
 /// Return when a note ends. Anybody can set a file's time, but not the time of that change.
