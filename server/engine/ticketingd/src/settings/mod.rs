@@ -225,12 +225,11 @@ impl Settings {
         found.extend(status::warnings(given, self));
         found.extend(self.admin.warnings(given, self.status.has_console));
         found.extend(self.memory.warnings(allowed_memory));
-        found.extend(
-            self.data_dir
-                .is_none()
-                .then(restarts::unused_data)
-                .flatten(),
-        );
+        found.extend(match &self.data_dir {
+            None => restarts::unused_data(),
+            Some(path) if self.has_default_dir => restarts::emptied_data(path),
+            Some(_) => None,
+        });
         #[cfg(unix)]
         found.extend(
             self.data_dir
@@ -363,6 +362,9 @@ fn data_dir(given: &Given, listen: &[Address]) -> Checked<Option<PathBuf>> {
         Some(path) if names_data_dir(given) => named_data_dir(given, path)?,
         Some(_) => None,
     };
+    if let Some(path) = &path {
+        restarts::check_forgotten_data(listen, path)?;
+    }
     if path.is_none() && given.has("failover-grace") {
         let called = given.called("failover-grace");
         let (text, _) = given.text("failover-grace");

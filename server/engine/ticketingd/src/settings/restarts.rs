@@ -53,7 +53,8 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
     if !path.exists() && is_emptied(path) {
         return Err(wrong!(
             "the server would keep its tickets in {path:?}, but the system empties that folder; \
-             {CHOICES}"
+             {CHOICES}. If a server has just run at this address, start once with \
+             --restart-grace set to your longest lease"
         ));
     }
     let mut missing = path.ancestors().take_while(|folder| !folder.is_dir());
@@ -63,6 +64,18 @@ pub fn default_data_dir(listen: &[Address]) -> Checked<Option<PathBuf>> {
         ));
     }
     Ok(Some(path.clone()))
+}
+
+/// Refuse a new directory for a socket whose default directory still has the tickets.
+pub fn check_forgotten_data(listen: &[Address], data_dir: &Path) -> Checked<()> {
+    let sockets = listen.iter().filter(|it| matches!(it, Address::Unix(_)));
+    match sockets.flat_map(place).find(|path| has_data(path)) {
+        Some(used) if !has_data(data_dir) => Err(wrong!(
+            "this socket's tickets are in {used:?}; stop its server and move that directory to \
+             {data_dir:?}, or delete it if no key is held"
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Make a server that may have lost its tickets wait for the leases that it has granted.
@@ -90,6 +103,16 @@ pub fn unused_data() -> Option<String> {
          still held; set TICKETING_DATA_DIR to use the data",
         with_data(&state_directories()).first()?.display()
     ))
+}
+
+/// Return a warning for a default directory that the system will delete.
+pub fn emptied_data(path: &Path) -> Option<String> {
+    is_emptied(path).then(|| {
+        format!(
+            "the server keeps its tickets in {path:?}, but the system empties that folder; move \
+             the directory, and set --data-dir"
+        )
+    })
 }
 
 /// Whether clients could find a restarted server at this address again.
