@@ -120,16 +120,18 @@ def test_a_heavy_table_takes_resent_requests(node_kind: Program) -> None:
     assert host.node.table.counts().attached == 1
 
 
-def test_waiting_sets_leave_a_quarter_of_the_weight_to_others(node_kind: Program) -> None:
-    network = founded(node_kind, 3, Limits(weight=12))
+def test_waiting_sets_leave_a_quarter_of_the_room_to_others(node_kind: Program) -> None:
+    network = founded(node_kind, 3, Limits(weight=22))
     host = network.leader()
     peered, _ = host.welcome(client=1, version=5)
-    host.request(peered, "acquire", request_id=1, wait_ms=0, lease_ms=600_000, key=b"a")
+    host.feed(peered, wait_for(1, b"a", *(b"k%d" % number for number in range(9))))
+    assert replies(network, peered) == [("granted", 1)]
     waiting = b"".join(wait_for(number, b"a", b"b") for number in range(2, 6))
     host.feed(peered, waiting)
-    assert replies(network, peered) == [("granted", 1)]
+    assert replies(network, peered) == []
     host.feed(peered, wait_for(6, b"a", b"c"))
-    assert replies(network, peered) == [("overloaded", 6)]
+    host.request(peered, "acquire_set", request_id=8, wait_ms=0, lease_ms=1_000, keys=[b"a", b"c"])
+    assert replies(network, peered) == [("overloaded", 6), ("timed_out", 8)]
     peered, _ = host.welcome(client=1, connection=2, version=5)
     host.feed(peered, waiting + wait_for(7, b"d", b"e"))
     assert replies(network, peered) == [("granted", 7)]

@@ -286,6 +286,11 @@ impl PyTable {
         self.table.weight()
     }
 
+    #[getter]
+    fn weight_of_sets(&self) -> u64 {
+        self.table.weight_of_sets()
+    }
+
     fn knows_request(&self, client: u64, request_id: u64, first_key: &[u8]) -> bool {
         self.table.knows_request(client, request_id, first_key)
     }

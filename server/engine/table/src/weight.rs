@@ -8,7 +8,7 @@ use crate::table::Table;
 pub const WAITING_SET_WEIGHT: u64 = 20;
 /// The weight of a shared ticket, which may have a key of its own.
 pub const SHARED_TICKET_WEIGHT: u64 = 2;
-/// The part of the weight that waiting sets may have, so that free keys can still be granted.
+/// Waiting sets may have this part of what the tickets leave, so that free keys can be granted.
 pub const SETS_PERCENT: u64 = 75;
 
 /// How much more the memory has room for.
@@ -24,15 +24,11 @@ pub enum Load {
 impl Table {
     /// Return the load of this table, if it may weigh `weight_max`.
     pub fn load(&self, weight_max: u64) -> Load {
-        let weight = self.weight();
-        // This includes the extra weight of shared tickets, which alone is never enough.
-        let of_sets = weight - self.held_keys as u64;
-        if weight > weight_max {
-            Load::Heavy
-        } else if of_sets > weight_max * SETS_PERCENT / 100 {
-            Load::Crowded
-        } else {
-            Load::Light
+        let of_sets = self.weight_of_sets();
+        match weight_max.checked_sub(self.weight()) {
+            None => Load::Heavy,
+            Some(free) if of_sets > (free + of_sets) * SETS_PERCENT / 100 => Load::Crowded,
+            Some(_) => Load::Light,
         }
     }
 
@@ -41,7 +37,12 @@ impl Table {
     pub fn weight(&self) -> u64 {
         self.held_keys as u64
             + (SHARED_TICKET_WEIGHT - 1) * self.sharing.tickets as u64
-            + WAITING_SET_WEIGHT * self.waiting_set_keys as u64 / SET_KEYS_MAX as u64
+            + self.weight_of_sets()
+    }
+
+    /// Return the waiting sets' part of the weight.
+    pub fn weight_of_sets(&self) -> u64 {
+        WAITING_SET_WEIGHT * self.waiting_set_keys as u64 / SET_KEYS_MAX as u64
     }
 
     /// Return whether this acquire request has a ticket or a waiter already.

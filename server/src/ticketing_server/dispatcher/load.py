@@ -6,7 +6,7 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.interface import Table
 
 SETS_PERCENT = 75
-"""The part of the weight that waiting sets may have, so that free keys can still be granted."""
+"""Waiting sets may have this part of what the tickets leave, so that free keys can be granted."""
 
 
 class Load(Enum):
@@ -23,10 +23,7 @@ def load_of(table: Table, limits: Limits) -> Load:
     """Return the load of a table."""
     if limits.weight is None:
         return Load.LIGHT
-    weight, for_sets = table.weight, limits.weight * SETS_PERCENT // 100
-    if weight > limits.weight:
+    free, of_sets = limits.weight - table.weight, table.weight_of_sets
+    if free < 0:
         return Load.HEAVY
-    # The difference includes the extra weight of shared tickets, which alone is never enough.
-    if weight > for_sets and weight - table.held_keys > for_sets:
-        return Load.CROWDED
-    return Load.LIGHT
+    return Load.CROWDED if of_sets > (free + of_sets) * SETS_PERCENT // 100 else Load.LIGHT

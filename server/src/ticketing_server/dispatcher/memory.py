@@ -106,13 +106,11 @@ class MemoryDispatcher(BaseDispatcher):
         """Under a cap on memory, admit only what the table's load has room for."""
         limits = self._limits
         load = load_of(self.table, limits)
-        if load is self._load:
+        if load is self._load is Load.LIGHT:
             return
         self._load = load
         if load is not Load.LIGHT:
-            counts = self.table.counts()
-            waiters = counts.attached + counts.held_back + counts.detached
-            limits = replace(limits, waiters=min(limits.waiters, waiters))
+            limits = replace(limits, waiters=min(limits.waiters, self.table.all_waiters))
         if load is Load.HEAVY:
             limits = replace(limits, held_keys=min(limits.held_keys, self.table.held_keys))
         self.table.configure(limits, now_ns)

@@ -218,6 +218,15 @@ class CompiledTable:
     def weight(self) -> int:
         return int(self._core.weight)
 
+    @property
+    def weight_of_sets(self) -> int:
+        return int(self._core.weight_of_sets)
+
+    @property
+    def all_waiters(self) -> int:
+        sizes = self._library.sizes(self._core)
+        return int(sizes["attached"] + sizes["held_back"] + sizes["detached"])
+
     def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:
         numbers = int.from_bytes(client, "big"), int.from_bytes(request_id, "big")
         return bool(self._core.knows_request(*numbers, first_key))

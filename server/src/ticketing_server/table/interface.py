@@ -251,6 +251,14 @@ class Table(Protocol):
         The two kinds of table weigh differently, so no rule of the table may use this.
         """
 
+    @property
+    def weight_of_sets(self) -> int:
+        """The waiting sets' part of `weight`."""
+
+    @property
+    def all_waiters(self) -> int:
+        """The number of waiters, attached or not. Like `held_keys`, this is cheap."""
+
     def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:
         """Return whether this acquire request has a ticket or a waiter already."""
 

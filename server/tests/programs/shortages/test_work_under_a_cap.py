@@ -129,6 +129,8 @@ def test_a_backlog_of_sets_leaves_room_for_other_keys(
 ) -> None:
     settings = {"data_dir": str(tmp_path / "data") if is_on_disk else "off", **KEEPS_WAITERS}
     with Server(with_admin_cap(program), **settings, **ADMIN) as server:
+        with flooder(server) as client:
+            client.execute(acquire(next(REQUEST_IDS), b"busy/%d" % n) for n in range(15_000))
         leak(server)
         assert answer(server, b"free") == c.REPLY_GRANTED
         with flooder(server) as client:

@@ -40,11 +40,18 @@ class PythonTable(FastTable):
     @property
     def weight(self) -> int:
         """See `Table.weight`."""
-        return (
-            self.held_keys
-            + (SHARED_TICKET_WEIGHT - 1) * self.shared_tickets
-            + WAITING_SET_WEIGHT * self.waiting_set_keys // SET_KEYS_MAX
-        )
+        shared = (SHARED_TICKET_WEIGHT - 1) * self.shared_tickets
+        return self.held_keys + shared + self.weight_of_sets
+
+    @property
+    def weight_of_sets(self) -> int:
+        """See `Table.weight_of_sets`."""
+        return WAITING_SET_WEIGHT * self.waiting_set_keys // SET_KEYS_MAX
+
+    @property
+    def all_waiters(self) -> int:
+        """See `Table.all_waiters`."""
+        return self.attached + self.held_back + self.detached
 
     def knows_request(self, client: bytes, request_id: bytes, first_key: bytes) -> bool:
         """See `Table.knows_request`."""

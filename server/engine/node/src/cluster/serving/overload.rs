@@ -1,6 +1,7 @@
 //! Refuses the requests that the table's own limits would admit, but for which the memory has no
 //! room. A leader does this before it logs them, so its peers' tables never depend on its memory.
 
+use ticketing_table::constants_gen::WAIT_MS_TRY;
 use ticketing_table::counts::{Answer, Op};
 use ticketing_table::slab::NONE;
 use ticketing_table::weight::Load;
@@ -47,7 +48,9 @@ impl<S> Dispatcher<S, Serving> {
         let refused = run.take_refused(|command: &Command, body: &[u8]| {
             let keys = || command.keys(body);
             let adds_key = || keys().any(|key| table.keys.find(key) == NONE);
-            let would_wait = || keys().any(|key| table.keys.find(key) != NONE);
+            let would_wait = || {
+                command.wait_ms() != WAIT_MS_TRY && keys().any(|key| table.keys.find(key) != NONE)
+            };
             let is_resent = || {
                 keys()
                     .next()
@@ -79,8 +82,11 @@ impl<S> Dispatcher<S, Serving> {
         }
         if !refused.is_empty() {
             let (resource, limit) = match load {
-                Load::Crowded => ("waiters", table.limits.waiters()),
-                _ => ("held_keys", table.limits.held_keys()),
+                Load::Crowded => ("waiters", table.waiters.len() as u64),
+                _ => (
+                    "held_keys",
+                    table.limits.held_keys().min(table.held_keys as u64),
+                ),
             };
             self.log_limit(resource, limit, now);
         }
