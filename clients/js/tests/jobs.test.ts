@@ -354,3 +354,9 @@ test("a loss of a real ticket reaches the job", async () => {
   };
   await assert.rejects(jobs.run("report", LEASE, job), LostError);
 });
+
+test("a job runs if the global Promise lacks withResolvers, as Bluebird's does", async (t) => {
+  const { jobs } = rig(t);
+  t.mock.method(Promise, "withResolvers", () => assert.fail("Bluebird has no such function"));
+  assert.equal(await jobs.run("report", LEASE, () => {}), true);
+});
