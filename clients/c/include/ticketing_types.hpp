@@ -96,7 +96,7 @@ inline const char *text(const std::optional<std::string> &given, const char *nam
 {
     if (!given)
         return nullptr;
-    if (given->contains('\0'))
+    if (given->find('\0') != std::string::npos)
         throw Error(TICKETING_INVALID_ARGUMENT, std::string(name) + " contains a NUL");
     return given->c_str();
 }
