@@ -203,19 +203,16 @@ async def _is_set_in_time(event: asyncio.Event) -> bool:
 
 
 def _place(address: Address) -> tuple[str, str]:
-    """Return the port with its network, or the socket's digest with its folder, and the host."""
+    """Return the port or a digest of the socket's path, with its network, and the host."""
     if address.is_unix:
-        path = os.path.realpath(address.path)
-        digest = hashlib.sha256(os.fsencode(path)).hexdigest()[:16]
-        return f"{digest}.{_inode(os.path.dirname(path))}", _ANY_HOST
-    host = _ANY_HOST if address.is_wildcard else address.host
-    return f"{address.port}.{_inode('/proc/self/ns/net')}", host
+        path = os.fsencode(os.path.realpath(address.path))
+        return f"{hashlib.sha256(path).hexdigest()[:16]}.{_network()}", _ANY_HOST
+    return f"{address.port}.{_network()}", _ANY_HOST if address.is_wildcard else address.host
 
 
-def _inode(path: str) -> str:
-    """Identify a folder or a network namespace, because containers may share /tmp."""
+def _network() -> int:
+    """Return the number of the network namespace, because containers may share /tmp."""
     try:
-        found = os.stat(path)
+        return os.stat("/proc/self/ns/net").st_ino
     except OSError:
-        return "0"
-    return f"{found.st_dev}-{found.st_ino}"
+        return 0

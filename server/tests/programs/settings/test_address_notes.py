@@ -45,8 +45,7 @@ def awaited_note(server: Server) -> tuple[Path, float]:
 
 
 def plant_note(address: str, left_s: float, host: str = "any") -> Path:
-    found = os.stat("/proc/self/ns/net") if sys.platform == "linux" else None
-    network = f"{found.st_dev}-{found.st_ino}" if found else 0
+    network = os.stat("/proc/self/ns/net").st_ino if sys.platform == "linux" else 0
     note = Path(f"/tmp/.ticketing-note,{address.rpartition(':')[2]}.{network},{host},1,{left_s}")
     note.touch()
     os.utime(note, (0, time.time() + left_s))
@@ -196,15 +195,28 @@ def test_it_ignores_a_server_at_the_same_port_of_another_network(program, tmp_pa
             assert not server.logged("other_data")
 
 
+def test_it_waits_after_its_sockets_folder_was_replaced(program, tmp_path_factory):
+    root = tmp_path_factory.mktemp("s")
+    folder = root / "app"
+    folder.mkdir()
+    with bare(program, root / "home", listen=f"unix:{folder}/s") as first:
+        hold_a_key(first)
+        eventually(lambda: has_note(folder), "it leaves a note")
+    folder.rename(root / "old")
+    folder.mkdir()
+    with closing(bare(program, root / "home", listen=f"unix:{folder}/s")) as second:
+        awaited_note(second)[0].unlink()
+
+
 @needs_root
-def test_it_ignores_a_server_at_the_same_path_of_another_volume(program, tmp_path_factory):
+def test_it_ignores_a_server_at_the_same_path_of_another_container(program, tmp_path_factory):
     folder = tmp_path_factory.mktemp("s")
     listen = f"unix:{folder}/s"
     with bare(program, folder / "home", listen=listen) as neighbour:
         hold_a_key(neighbour)
         eventually(lambda: has_note(folder), "the neighbour leaves a note")
         mount = f'mount -t tmpfs none {folder} && exec "$@"'
-        isolated = ["unshare", "--mount", "sh", "-c", mount, "sh"]
+        isolated = ["unshare", "--mount", "--net", "sh", "-c", mount, "sh"]
         with closing(bare([*isolated, *program], folder / "other", listen=listen)) as server:
             server.begin()
             eventually(lambda: server.logged("other_data| is ready| has started"), "it starts")

@@ -87,7 +87,7 @@ impl AddressNotes {
 
 /// One of the server's addresses.
 struct Place {
-    /// The port with its network, or a digest of the socket's path with its folder.
+    /// The port or a digest of the socket's path, with its network.
     name: String,
     host: String,
     note: Option<(PathBuf, File)>,
@@ -95,22 +95,20 @@ struct Place {
 
 impl Place {
     fn of(address: &Address) -> Self {
-        let network = || inode(Path::new("/proc/self/ns/net"));
         let (name, host) = match address {
             Address::Tcp(host, port) if host == "0.0.0.0" || host == "::" => {
-                (format!("{port}.{}", network()), ANY_HOST)
+                (port.to_string(), ANY_HOST)
             }
-            Address::Tcp(host, port) => (format!("{port}.{}", network()), host.as_str()),
+            Address::Tcp(host, port) => (port.to_string(), host.as_str()),
             Address::Unix(path) => {
                 let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
                 let sum = digest(&SHA256, path.as_os_str().as_encoded_bytes());
                 let digits = sum.as_ref()[..8].iter().map(|byte| format!("{byte:02x}"));
-                let folder = inode(path.parent().unwrap_or(&path));
-                (format!("{}.{folder}", String::from_iter(digits)), ANY_HOST)
+                (digits.collect(), ANY_HOST)
             }
         };
         Place {
-            name,
+            name: format!("{name}.{}", network()),
             host: host.into(),
             note: None,
         }
@@ -218,15 +216,15 @@ impl Files {
     }
 }
 
-/// Identify a folder or a network namespace, because containers may share /tmp.
+/// Return the number of the network namespace, because containers may share /tmp.
 #[cfg(unix)]
-fn inode(path: &Path) -> String {
-    fs::metadata(path).map_or("0".into(), |it| format!("{}-{}", it.dev(), it.ino()))
+fn network() -> u64 {
+    fs::metadata("/proc/self/ns/net").map_or(0, |found| found.ino())
 }
 
 #[cfg(not(unix))]
-fn inode(_: &Path) -> String {
-    "0".into()
+fn network() -> u64 {
+    0
 }
 
 /// Return when a note ends. Anybody can set a file's time, but not the time of that change.
