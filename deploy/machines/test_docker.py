@@ -66,6 +66,17 @@ def test_compose_restores_a_backup_with_only_its_image(
     assert client.take("second") > token
     client.expect_held("first")
 
+    (upgrade,) = blocks("upgrade.md#with-compose")
+    container = "cd deploy; docker compose ps --quiet"
+    old = host.run(container)
+    host.run(f"""
+        docker tag ticketingd:{current()} ticketingd:next
+        sed -i 's/:{current()}$/:next/' deploy/compose.yaml
+    """)
+    assert "accepts its settings" in host.run(f"cd deploy; {upgrade}")
+    assert host.run(container) != old
+    client.expect_held("first")
+
 
 def test_a_compose_cluster_is_recovered_and_restored_with_only_its_image(
     host: Machine, client_host: ClientHost

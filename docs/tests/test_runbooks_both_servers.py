@@ -5,7 +5,7 @@ import re
 import pytest
 from hosts import ADMIN_SOCKET, Host, Site, eventually
 from recovery_steps import RESTORE, choose
-from runbooks import Reader, follows, starts_with_reference
+from runbooks import RESTART, Reader, follows, starts_with_reference
 
 pytestmark = pytest.mark.slow
 THERE, BACK = "python-server.md#move-to-ticketingd", "python-server.md#move-back"
@@ -52,9 +52,9 @@ def token_of(ticket: str) -> int:
 
 def move(reader: Reader, section: str, host: Host, *, is_node: bool = False) -> None:
     """Change a host's program as a section says, and restart it."""
-    restart_server, restart_node = reader.blocks(THERE)
+    (restart,) = reader.blocks(RESTART)
     reader.run(*reader.blocks(SWITCH if section == THERE else BACK), host)
-    reader.run(restart_node if is_node else restart_server, host)
+    reader.run(restart if is_node else restart.partition("\n")[2], host)
     assert host.runs_ticketingd() == (section == THERE)
 
 
@@ -144,10 +144,8 @@ def test_a_cluster_keeps_its_tickets_in_both_directions(site: Site, reader: Read
     # No node is restarted while another is down.
     b.crash()
     started = a.run("cat /var/lib/service/pid")
-    reader.run(reader.blocks(THERE)[1], a, code=7)
+    reader.run(*reader.blocks(RESTART), a, code=7)
     assert a.run("cat /var/lib/service/pid") == started
-    # The first test restarts a single server.
-    reader.use(reader.blocks(THERE)[0])
     a.admin("status")
 
 

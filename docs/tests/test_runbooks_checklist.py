@@ -4,7 +4,7 @@ import re
 
 import pytest
 from hosts import TICKETINGD, Host, Site
-from runbooks import Reader, follows, on_both_servers
+from runbooks import RESTART, Reader, follows, on_both_servers
 
 from tools.builds.environments import ROOT
 
@@ -32,12 +32,7 @@ def firewall(text: str, callers: dict[str, list[Host]]) -> str:
 @follows("checklist.md", PROGRAMS, SETTINGS, MACHINES, "checklist.md#day-to-day")
 def test_a_cluster_meets_the_checklist(site: Site, reader: Reader) -> None:
     a, *_ = hosts = site.cluster()
-    # integrations/tests runs the statements of the page on fencing.
-    (statements,) = map(reader.use, reader.blocks(PROGRAMS))
-    fencing = (ROOT / "docs/fencing.md").read_text().splitlines()
-    assert set(statements.splitlines()) < set(fencing)
-
-    limits, restart = reader.blocks(SETTINGS)
+    (limits,), (restart,) = reader.blocks(SETTINGS), reader.blocks(RESTART)
     for host in hosts:
         host.expose_ticketingd()
         host.set(restart_grace="30s", max_lease="30s", max_memory="1GiB")
@@ -62,7 +57,7 @@ def test_the_restart_spares_a_node_whose_secret_only_root_can_read(
 ) -> None:
     a, *_ = site.cluster()
     a.expose_ticketingd()
-    _, restart = reader.blocks(SETTINGS)
+    (restart,) = reader.blocks(RESTART)
     process = a.run("cat /var/lib/service/pid")
     a.run("chmod 600 /etc/ticketing/secret")
     refused = a.attempt(restart)
@@ -91,10 +86,10 @@ def test_the_runbooks_work_behind_the_firewall_of_the_page(site: Site, reader: R
 
     pages = {name: CALL_TO_A_NODE.findall(text) for name, text in reader.sections.items()}
     calling = {name.partition("#")[0] for name, calls in pages.items() if calls}
-    assert calling >= {"checklist.md", "upgrade.md", "disasters.md", "nodes.md"}
+    assert calling >= {"upgrade.md", "disasters.md", "nodes.md"}
     for host in hosts:
         host.run("\n".join({call for calls in pages.values() for call in calls}))
 
-    _, restart = reader.blocks(SETTINGS)
+    (restart,) = reader.blocks(RESTART)
     hosts[1].expose_ticketingd()
     reader.run(restart, hosts[1])

@@ -6,7 +6,7 @@ import re
 import pytest
 from hosts import ADMIN_SOCKET, Host, Site, eventually
 from recovery_steps import RESTORE, choose
-from runbooks import Reader, follows
+from runbooks import RESTART, Reader, follows
 
 from tools.builds import released
 from tools.builds.released import LAST
@@ -26,10 +26,8 @@ def configure_package(host: Host) -> str:
 
 
 def change_release(reader: Reader, host: Host, commit: str = "") -> None:
-    stop, start = reader.blocks("upgrade.md")
-    reader.run(stop, host)
     host.install(commit)
-    reader.run(start, host)
+    reader.run(*reader.blocks(RESTART), host)
 
 
 def test_the_installation_says_what_the_settings_of_1_0_0_lack(site: Site) -> None:
@@ -63,11 +61,13 @@ def test_the_installation_says_what_the_settings_of_1_0_0_lack(site: Site) -> No
     assert "TICKETING_DATA_DIR=off" in configure_package(host)
 
 
-@follows("upgrade.md", "upgrade.md#going-back")
+@follows("upgrade.md", RESTART, "upgrade.md#going-back")
 def test_the_last_release_is_upgraded_and_comes_back_node_by_node(
     site: Site, reader: Reader
 ) -> None:
     hosts = site.cluster(LAST)
+    for host in hosts:
+        host.expose_ticketingd()
     site.start_job()
     for commit in ("", LAST):
         for host in hosts:
@@ -76,11 +76,18 @@ def test_the_last_release_is_upgraded_and_comes_back_node_by_node(
         site.expect_job()
         site.take(options="--limit 2")
 
-    # No node must be stopped while another is down.
-    stop, _ = reader.blocks("upgrade.md")
-    reader.run(stop, hosts[2])
-    reader.run(stop, hosts[1], code=7)
-    assert hosts[1].is_running
+    # The old server runs on if the new one refuses its settings, or if another node is down.
+    a, b, c = hosts
+    (restart,) = reader.blocks(RESTART)
+    a.install()
+    a.set(loop="asyncio")
+    assert "TICKETING_LOOP" in reader.run(restart, a, code=2)
+    c.crash()
+    b.install()
+    reader.run(restart, b, code=7)
+    for host in (a, b):
+        assert host.is_running
+        assert not host.runs_ticketingd()
 
 
 def test_the_last_release_restores_the_backup_from_before_the_upgrade(
@@ -91,6 +98,7 @@ def test_the_last_release_restores_the_backup_from_before_the_upgrade(
     eventually(lambda: a.status()["tickets"], "slot 0 has the ticket")
     reader.run(*reader.blocks("backup.md#take-a-backup"), a)
     for host in hosts:
+        host.expose_ticketingd()
         change_release(reader, host)
 
     set_aside, restore, start = reader.blocks(RESTORE)
