@@ -119,7 +119,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("reattach-grace", "40s", Kind::Duration(0, 86_400_000),
         "how long a waiter keeps its place after its connection is lost"),
     setting("restart-grace", "0", Kind::Duration(0, 2_592_000_000),
-        "how long a server or a whole cluster that starts without data grants nothing, so that earlier leases can end; the default is 30s if other machines can connect; with --data-dir off, it is 30s, or a longer --max-lease that you set"),
+        "how long a server or a whole cluster that starts without data grants nothing, so that earlier leases can end; the default of 0 rises to 30s if other machines can connect; with --data-dir off, it rises to 30s, or to a longer --max-lease that you set"),
     setting("log-format", "text", Kind::Choice(&["text", "json"]),
         "format of log lines"),
     setting("log-level", "info", Kind::Choice(&["debug", "info", "warning", "error"]),
