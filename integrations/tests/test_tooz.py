@@ -263,18 +263,10 @@ def test_a_text_does_not_make_a_lock_shared(start: Start, server: ServerThread) 
         start(server.url).get_lock(b"k").acquire(shared="false")
 
 
-def test_an_unanswered_wait_is_no_conflict_on_a_cluster_without_inspect(
+def test_a_refused_inspection_is_no_conflict(
     start: Start, server: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The server misses the end of the wait, and then refuses `inspect`. The key is free."""
-    acquire = ticketing.sync.Client.acquire
-
-    def miss_waits(client: ticketing.sync.Client, key: bytes, **options: Any) -> Any:
-        if options["wait_timeout"]:
-            raise ticketing.WaitTimeoutError("no server answered")
-        return acquire(client, key, **options)
-
     refusal = Mock(side_effect=ticketing.InvalidArgumentError("upgrade_pending"))
-    monkeypatch.setattr(ticketing.sync.Client, "acquire", miss_waits)
     monkeypatch.setattr(ticketing.sync.Client, "inspect", refusal)
-    assert start(server.url).get_lock(b"k").acquire(blocking=1)
+    with start(server.url).get_lock(b"k"), pytest.raises(tooz.ToozError, match="upgrade_pending"):
+        start(server.url).get_lock(b"k").acquire(blocking=False)

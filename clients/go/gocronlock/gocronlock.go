@@ -80,8 +80,6 @@ func tryAcquire(ctx context.Context, client *ticketing.Client, name string) (*ti
 		}
 		found, err := client.Inspect(ctx, keyOf(name))
 		switch {
-		case errors.Is(err, ticketing.ErrInvalidArgument):
-			return nil, refusal // The cluster's table version is still 1, so it can't say more.
 		case err != nil:
 			return nil, err
 		case found.PausedFor > 0:

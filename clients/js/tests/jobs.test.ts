@@ -343,6 +343,25 @@ test("paused grants are reported", async () => {
   await assert.rejects(jobs.shouldRun(TICK, LEASE.leaseMs), /grants are paused/);
 });
 
+test("a refused inspection is reported, instead of a held key", async (t) => {
+  const { client, jobs } = rig(t);
+  await client.acquire("report");
+  const refusal = new InvalidArgumentError("upgrade_pending");
+  t.mock.method(client, "inspect", () => Promise.reject(refusal));
+  await assert.rejects(jobs.run("report", LEASE, never), refusal);
+});
+
+test("a key that was refused in time is held, even if its inspection is late", async (t) => {
+  const { client, jobs } = rig(t);
+  await client.acquire("report");
+  t.mock.method(client, "inspect", async (_: string, { signal }: { signal: AbortSignal }) => {
+    t.mock.timers.tick(HOLD_MS);
+    assert.ok(signal.aborted);
+    throw signal.reason;
+  });
+  assert.equal(await jobs.run("report", LEASE, never), false);
+});
+
 test("a loss of a real ticket reaches the job", async () => {
   await using server = await Server.start();
   await using client = await connect(server.url, { logger: QUIET });

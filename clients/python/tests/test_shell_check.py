@@ -213,19 +213,19 @@ def test_a_pause_fails_and_is_not_taken_for_one_service(server: ServerThread, ch
     assert "paused grants" in found["problems"][0]
 
 
-def test_paused_grants_are_detected_on_a_server_without_inspect(check: Check) -> None:
+def test_a_refused_inspection_fails_the_check(check: Check) -> None:
     def script(connection: socket.socket) -> None:
         welcome(connection)
         connection.sendall(read_frame(connection))  # The reply to a ping is the same frame.
         while frame := read_frame(connection):
-            name, fields = decode_request(frame)
+            _, fields = decode_request(frame)
             fields |= {"code": c.ERROR_UPGRADE_PENDING, "text": b"the upgrade is not complete"}
-            reply = {"inspect": "error", "acquire": "timed_out"}[name]
-            connection.sendall(encode_reply(reply, fields))
+            connection.sendall(encode_reply("error", fields))
 
     with ScriptedServer(script) as upgrading:
         code, found = check(upgrading.url)
-    assert (code, column(found, "failed_step")) == (69, ["pause"])
+    assert (code, column(found, "failed_step")) == (69, ["key"])
+    assert "the upgrade is not complete" in found["problems"][0]
 
 
 class Balancer(ScriptedServer):

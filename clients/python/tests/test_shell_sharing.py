@@ -84,7 +84,7 @@ def test_paused_grants_are_no_conflict() -> None:
             assert "paused grants" in done.stderr
 
 
-def test_a_pending_upgrade_disturbs_neither_the_wait_nor_the_exit_code() -> None:
+def test_a_refused_inspection_leaves_the_wait_alone_but_is_no_conflict() -> None:
     def next_request(connection: socket.socket) -> dict[str, Any]:
         name, fields = decode_request(read_frame(connection))
         asked.append(name)
@@ -105,9 +105,9 @@ def test_a_pending_upgrade_disturbs_neither_the_wait_nor_the_exit_code() -> None
     asked: list[str] = []
     with ScriptedServer(script) as upgrading:
         done = finish(upgrading.url, "run", "k", "-w", "1h", "--", "true")
-    assert (done.returncode, asked) == (75, ["acquire", "inspect", "inspect"])
+    assert (done.returncode, asked) == (64, ["acquire", "inspect", "inspect"])
     assert done.stderr.count("\n") == 1
-    assert "until the cluster's upgrade is complete" in done.stderr
+    assert "the upgrade is not complete" in done.stderr
 
 
 class _Answers:

@@ -78,18 +78,11 @@ internal sealed class HostedClient(ITicketingClient client, Telemetry telemetry)
     /// <exception cref="TicketingException"><see cref="ErrorKind.Connection"/> in both of these cases.</exception>
     private async Task<Ticket?> CheckRefusalAsync(LockKey[] keys, AcquireOptions? options, CancellationToken token)
     {
-        try
-        {
-            var found = await client.InspectAsync(keys[0], token).ConfigureAwait(false);
-            if (DescribePause(found) is { } pause)
-                throw new TicketingException(ErrorKind.Connection, pause);
-            if (found.HolderCount > 0 && options?.Limit == null && options?.Shared != true)
-                return null;
-        }
-        catch (TicketingException refusal) when (refusal.Kind == ErrorKind.InvalidArgument)
-        {
-            // A cluster can't be inspected until its upgrade is complete, but a try still shows whether it answers.
-        }
+        var found = await client.InspectAsync(keys[0], token).ConfigureAwait(false);
+        if (DescribePause(found) is { } pause)
+            throw new TicketingException(ErrorKind.Connection, pause);
+        if (found.HolderCount > 0 && options?.Limit == null && options?.Shared != true)
+            return null;
         var once = new AcquireOptions
         {
             Lease = options?.Lease,

@@ -5,6 +5,9 @@ namespace Ticketing.AspNetCore;
 /// <summary>Reports whether a server answers within the client's reply timeout, and grants keys.</summary>
 internal sealed class TicketingHealthCheck(ITicketingClient client) : IHealthCheck
 {
+    /// <summary>Any key shows a pause, and this one fits behind the longest prefix.</summary>
+    private const string Key = "h";
+
     public async Task<HealthCheckResult> CheckHealthAsync(HealthCheckContext context, CancellationToken cancellationToken)
     {
         try
@@ -28,12 +31,12 @@ internal sealed class TicketingHealthCheck(ITicketingClient client) : IHealthChe
     {
         try
         {
-            return HostedClient.DescribePause(await client.InspectAsync("health", token).ConfigureAwait(false));
+            return HostedClient.DescribePause(await client.InspectAsync(Key, token).ConfigureAwait(false));
         }
         catch (Exception problem) when (problem is NotSupportedException or NotImplementedException or
-                                        TicketingException { Kind: ErrorKind.InvalidArgument or ErrorKind.Auth })
+                                        TicketingException { Kind: ErrorKind.Auth })
         {
-            return null; // A cluster's upgrade is incomplete, a mock can't inspect, or the secret may not use this key.
+            return null; // A mock can't inspect, or the secret may not use this key.
         }
     }
 }

@@ -188,10 +188,32 @@ public class AddTicketingTests
     }
 
     [Fact]
-    public async Task AServerThatCannotBeInspectedIsHealthy()
+    public async Task AServerThatRefusesAnInspectionIsUnhealthy()
     {
-        await using var app = new App([$"Url={TestServer.Shared.Url}", $"KeyPrefix={new string('p', 127)}"]);
+        var refusing = DispatchProxy.Create<ITicketingClient, RefusingClient>();
+        await using var app = new App([], services => services.AddSingleton(refusing));
+        var health = (await app.Get<HealthCheckService>().CheckHealthAsync()).Entries["ticketing"];
+        Assert.Equal((HealthStatus.Unhealthy, "upgrade_pending"), (health.Status, health.Description));
+    }
+
+    public class RefusingClient : DispatchProxy
+    {
+        protected override object? Invoke(MethodInfo? method, object?[]? arguments) =>
+            method?.Name == nameof(ITicketingClient.PingAsync)
+                ? Task.CompletedTask
+                : throw new TicketingException(ErrorKind.InvalidArgument, "upgrade_pending");
+    }
+
+    [Fact]
+    public async Task TheHealthCheckFitsBehindTheLongestPrefix()
+    {
+        var prefix = $"KeyPrefix={new string('p', 127)}";
+        await using var app = new App([$"Url={TestServer.Shared.Url}", prefix]);
         Assert.Equal(HealthStatus.Healthy, (await app.Get<HealthCheckService>().CheckHealthAsync()).Status);
+
+        using var server = new TestServer("--restart-grace", "1h");
+        await using var paused = new App([$"Url={server.Url}", prefix]);
+        Assert.Equal(HealthStatus.Unhealthy, (await paused.Get<HealthCheckService>().CheckHealthAsync()).Status);
     }
 
     [Fact]

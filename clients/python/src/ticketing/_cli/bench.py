@@ -15,7 +15,7 @@ from ticketing._cli.outcomes import Exit, report, say, say_warning
 from ticketing._cli.own_keys import needs_prefix, own_key, prefixes_in
 from ticketing._cli.requests import BenchRequest
 from ticketing._host import log
-from ticketing.errors import AuthError, InvalidArgumentError, TicketingError
+from ticketing.errors import AuthError, TicketingError
 
 _PROGRESS_S = 1.0
 _BUSY = 0.9
@@ -121,8 +121,7 @@ class _Bench:
 async def _prefix(client: ticketing.Client, name: str) -> bytes:
     """Return the prefix that the client's secret is restricted to, which may be empty."""
     try:
-        with suppress(InvalidArgumentError):  # The cluster's upgrade is not complete.
-            await client.inspect(name)
+        await client.inspect(name)
     except AuthError as refusal:
         for prefix in prefixes_in(refusal):
             with suppress(AuthError):

@@ -50,12 +50,7 @@ def explain_or_retry(
         raise ConnectionFailedError(f"{what}: {error.__cause__ or failure}") from failure
     if isinstance(found, Ticket):
         return found
-    if found is None:
-        say(
-            f"{what}: either another client is ahead, or the server has paused grants after a"
-            " start or restore; it can't say which until the cluster's upgrade is complete"
-        )
-    elif not request.quiet:
+    if not request.quiet:
         say(f"{what}: {_holders(found) or 'another client is ahead'}")
     raise error
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 
 from ticketing._core.keys import Key
 from ticketing._inspection import Inspection
-from ticketing.errors import ConnectionFailedError, InvalidArgumentError, WaitTimeoutError
+from ticketing.errors import ConnectionFailedError, WaitTimeoutError
 from ticketing.sync import Client, Ticket
 
 
@@ -19,18 +19,15 @@ def find_conflict(
     limit: int | None,
     error: WaitTimeoutError,
     try_again: Callable[[], Ticket],
-) -> Ticket | dict[Key, Inspection] | None:
+) -> Ticket | dict[Key, Inspection]:
     """Return who was in the way of a failed acquire, or a ticket if nobody is any longer.
 
-    `limit` is None for a reader. Return None if the cluster can't tell, because its table version
-    is still 1. Raise ConnectionFailedError if no server can grant the keys.
+    `limit` is None for a reader. Raise ConnectionFailedError if no server can grant the keys.
     """
     if error.__cause__ is not None:
         raise ConnectionFailedError(f"{error}: {error.__cause__}") from error
     found = _inspect(client, keys)
-    if found is None and error.ended_by_server:
-        return None
-    if found is not None and any(_blocks(one, limit) for one in found.values()):
+    if any(_blocks(one, limit) for one in found.values()):
         return found
     # Since the wait ended, the holder has left, a pause has ended, or the server has come back.
     try:
@@ -45,11 +42,8 @@ def pause_text(seconds: float) -> str:
     return f"the server has paused grants after a start or restore, for another {left} s"
 
 
-def _inspect(client: Client, keys: Sequence[Key]) -> dict[Key, Inspection] | None:
-    try:
-        found = {key: client.inspect(key) for key in keys}
-    except InvalidArgumentError:
-        return None
+def _inspect(client: Client, keys: Sequence[Key]) -> dict[Key, Inspection]:
+    found = {key: client.inspect(key) for key in keys}
     if seconds := max(one.paused_for for one in found.values()):
         raise ConnectionFailedError(pause_text(seconds))
     return found

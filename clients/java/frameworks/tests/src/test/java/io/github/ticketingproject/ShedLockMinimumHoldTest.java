@@ -124,7 +124,15 @@ class ShedLockMinimumHoldTest {
         assertThat(server.leasesRunOut()).isZero();
     }
 
-    /** integrations/tests/test_java.py does the same with a server that has no inspect. */
+    @Test
+    void aRefusedInspectionDoesNotEndTheHold() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        var refusal = new TicketingException(Kind.INVALID_ARGUMENT, "upgrade_pending");
+        interceptors.put("inspectAsync", _ -> CompletableFuture.failedFuture(refusal));
+        lock.unlock();
+        assertTheTaskHoldsTheKey();
+    }
+
     @Test
     void aClientWithoutInspectStillShortensTheLease() throws Exception {
         SimpleLock lock = lock(TEN_MINUTES);

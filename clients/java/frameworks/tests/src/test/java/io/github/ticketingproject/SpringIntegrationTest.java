@@ -20,7 +20,6 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicBoolean;
 import org.assertj.core.api.ThrowableAssert.ThrowingCallable;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
@@ -209,25 +208,21 @@ class SpringIntegrationTest {
     }
 
     @Test
-    void aWaitThatEndsInAnOutageIsNoConflictOnAServerWithoutInspect() throws Exception {
-        AtomicBoolean isAway = new AtomicBoolean(true);
-        InvocationHandler old =
-                (_, method, arguments) -> {
-                    if (method.getName().startsWith("inspect")) {
-                        throw new TicketingException(Kind.INVALID_ARGUMENT, "upgrade_pending");
-                    }
-                    if (method.getName().equals("acquireAsync") && isAway.getAndSet(false)) {
-                        var timeout = new TicketingException(Kind.TIMEOUT, "no server");
-                        return CompletableFuture.failedFuture(timeout);
-                    }
-                    return method.invoke(client, arguments);
-                };
+    void aRefusedInspectionIsNoConflict() throws Exception {
+        var refusal = new TicketingException(Kind.INVALID_ARGUMENT, "upgrade_pending");
+        InvocationHandler refusing =
+                (_, method, arguments) ->
+                        method.getName().equals("inspectAsync")
+                                ? CompletableFuture.failedFuture(refusal)
+                                : method.invoke(client, arguments);
         Class<?>[] types = {TicketingClient.class};
-        Object proxy = Proxy.newProxyInstance(getClass().getClassLoader(), types, old);
-        TicketingLock first = new TicketingLockRegistry((TicketingClient) proxy).obtain(name);
-        assertThat(first.tryLock(10, TimeUnit.MILLISECONDS)).isTrue();
-        assertThat(elsewhere(first::tryLock).get()).isFalse();
-        first.unlock();
+        Object proxy = Proxy.newProxyInstance(getClass().getClassLoader(), types, refusing);
+        TicketingLock second = new TicketingLockRegistry((TicketingClient) proxy).obtain(name);
+        lock.lock();
+        assertThatThrownBy(second::tryLock)
+                .isInstanceOf(CannotAcquireLockException.class)
+                .hasCause(refusal);
+        lock.unlock();
     }
 
     @Test

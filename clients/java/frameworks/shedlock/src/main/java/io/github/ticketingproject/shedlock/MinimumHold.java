@@ -81,18 +81,12 @@ final class MinimumHold {
         }
     }
 
-    /** Returns nothing if the server, or the program's own client, has no inspect. */
+    /** Returns nothing if the program's own client has no inspect. */
     private OptionalLong countWaiters(String key) {
         try {
             return OptionalLong.of(client.inspectAsync(key).join().waiterCount());
         } catch (UnsupportedOperationException _) {
             return OptionalLong.empty();
-        } catch (CompletionException e) {
-            if (e.getCause() instanceof TicketingException failure
-                    && failure.kind() == Kind.INVALID_ARGUMENT) {
-                return OptionalLong.empty();
-            }
-            throw e;
         }
     }
 

@@ -32,10 +32,8 @@ final class HealthCheck {
         try {
             return Optional.ofNullable(client.inspect(KEY));
         } catch (TicketingException e) {
-            boolean isUpgradePending = e.kind() == Kind.INVALID_ARGUMENT;
             // An application without a key prefix may write its team's prefix into each key.
-            boolean isOutsideTeam = e.kind() == Kind.AUTH && !client.hasKeyPrefix();
-            if (isUpgradePending || isOutsideTeam) {
+            if (e.kind() == Kind.AUTH && !client.hasKeyPrefix()) {
                 return Optional.empty();
             }
             throw e;

@@ -189,11 +189,6 @@ public final class Acquiring {
             seen = answer(client.inspectAsync(key));
         } catch (UnsupportedOperationException _) {
             seen = client.inspect(key); // A program's own client may have only this form.
-        } catch (TicketingException e) {
-            if (e.kind() != Kind.INVALID_ARGUMENT) {
-                throw e;
-            }
-            return false; // A cluster with table version 1 can't tell, but another try can.
         }
         if (seen.holderCount() == 0) {
             checkNotPaused(seen);
