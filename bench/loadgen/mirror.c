@@ -24,7 +24,7 @@ constexpr int HEADER_BYTES = 3;
 constexpr int GRANTED_BYTES = HEADER_BYTES + 20;
 constexpr int RELEASED_BYTES = HEADER_BYTES + 8;
 
-static const uint8_t greeting[GREETING_BYTES] = "TICKET\4\4\0\377mirror of loads";
+static const uint8_t greeting[GREETING_BYTES] = "TICKET\4\5\0\377mirror of loads";
 
 struct client {
     int fd;

@@ -1,4 +1,4 @@
-/* Protocol version 4: the handshake, request encoding and reply parsing. */
+/* Protocol version 5: the handshake, request encoding and reply parsing. */
 #include "connection.h"
 #include "failure.h"
 #include "sha256.h"
@@ -7,7 +7,7 @@
 #include <string.h>
 #include <sys/random.h>
 
-constexpr int VERSION = 4; /* enough for exclusive locks, so older servers can be measured too */
+constexpr int VERSION = 5;
 constexpr int WAIT_MS = 20000;
 constexpr int GREETING_BYTES = 26;
 constexpr int NONCE_BYTES = 16;

@@ -27,7 +27,7 @@ class PlainClient(FrameSocket):
         label: str = "test;python/0",
         client_id: int = 1,
         hello: bool = True,
-        version: int = c.PROTOCOL_VERSION_MIN,
+        version: int = c.PROTOCOL_VERSION,
     ) -> None:
         super().__init__(where, WAIT_S, tls, tls_name="localhost")
         self._version = version

@@ -55,7 +55,7 @@ def memory_bytes(server: Server, field: str = "VmRSS") -> int:
 def flooder(server: Server, tls: ssl.SSLContext | None = None) -> PlainClient:
     """Connect a new client, with the longest label, to a server that has no secret."""
     label, number = "x" * c.LABEL_BYTES_MAX, next(CLIENT_IDS)
-    return PlainClient(server.address, tls=tls, label=label, client_id=number, version=5)
+    return PlainClient(server.address, tls=tls, label=label, client_id=number)
 
 
 def hold_long_keys(client: ticketing.sync.Client, key_bytes: int) -> list[Any]:

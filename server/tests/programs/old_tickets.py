@@ -31,7 +31,7 @@ def write_old_tickets(path: Path, *keys: bytes, slots: int = 1) -> dict[bytes, i
 
 def keep_others_out(server: Server, tokens: dict[bytes, int]) -> PlainClient:
     """Let each ticket refuse a try, and then renew it. Return the client that has renewed."""
-    holder = PlainClient(server.address, label="worker-3;go/1", client_id=7, version=5)
+    holder = PlainClient(server.address, label="worker-3;go/1", client_id=7)
     for key, token in tokens.items():
         renewal = frame(c.OP_EXTEND, 2, token.to_bytes(8) + (3 * HOUR_MS).to_bytes(4) + key)
         replies = holder.ask([acquire(1, key, wait_ms=0), renewal])

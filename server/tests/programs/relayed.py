@@ -69,7 +69,7 @@ class Relayed:
 
     def open(self, node: Server | None = None) -> PlainClient:
         """Connect to the follower or another node, and read the greeting."""
-        client = PlainClient((node or self.follower).address, tls=self.tls, hello=False, version=5)
+        client = PlainClient((node or self.follower).address, tls=self.tls, hello=False)
         return self._stack.enter_context(client)
 
     def visit(self, times: int = STUCK_RETURNS + 2) -> bool:

@@ -11,7 +11,7 @@ import pytest
 
 from ticketing_conformance.results import NO_VERDICT
 from ticketing_conformance.server_suite.fixture_types import Connect, ConnectV3, StartServer
-from ticketing_conformance.server_suite.raw import RawClient, is_verdict
+from ticketing_conformance.server_suite.raw import SPEC, RawClient, is_verdict
 from ticketing_conformance.server_suite.raw_v3 import RawV3Client
 from ticketing_conformance.server_suite.servers import (
     PROGRAM,
@@ -45,6 +45,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="the shell-quoted command that starts the server (default: the installed server)",
     )
     group.addoption("--without-v3", action="store_true", help="that server lacks version 3")
+    group.addoption(
+        "--protocol-version",
+        type=int,
+        choices=range(SPEC.min_version, SPEC.version + 1),
+        default=SPEC.version,
+        help="what the clients speak, unless a test needs one version (default: %(default)s)",
+    )
     group.addoption(
         "--flood",
         type=int,
@@ -160,16 +167,17 @@ def refuse_given_server(config: pytest.Config) -> None:
 
 
 @pytest.fixture
-def connect(server: Server) -> Iterator[Connect]:
+def connect(server: Server, pytestconfig: pytest.Config) -> Iterator[Connect]:
     """Return a function that creates and connects a raw client.
 
-    By default, clients connect to the shared server and speak version 4. They are closed after the
-    test.
+    By default, clients connect to the shared server and speak the version that
+    `--protocol-version` names. They are closed after the test.
     """
     clients: list[RawClient] = []
+    defaults = {"version": pytestconfig.getoption("--protocol-version")}
 
     def open_client(at: Server | None = None, **options: Any) -> RawClient:
-        clients.append((at or server).client(**options))
+        clients.append((at or server).client(**defaults | options))
         return clients[-1]
 
     yield open_client
@@ -179,7 +187,7 @@ def connect(server: Server) -> Iterator[Connect]:
 
 @pytest.fixture
 def connect5(connect: Connect) -> Connect:
-    """Like `connect`, but the clients speak version 5."""
+    """Like `connect`, for the tests that need version 5 whatever `--protocol-version` says."""
     return partial(connect, version=5)
 
 

@@ -262,7 +262,7 @@ class RawClient(RawConnection):
         connection: int = 1,
         label: bytes = LABEL,
         first_id: int = 1,
-        version: int = 4,
+        version: int = SPEC.version,
     ) -> None:
         super().__init__(target)
         self.spec = spec_of(version)

@@ -11,7 +11,7 @@ import pytest
 from ticketing_server.testing import ServerBroken
 
 from ticketing_conformance.peers.real_server import RealServer
-from ticketing_conformance.server_suite.raw import LABEL, RawClient, Target
+from ticketing_conformance.server_suite.raw import LABEL, SPEC, RawClient, Target
 
 SECRET = b"correct horse battery staple"
 PROGRAM = RealServer.command()
@@ -39,7 +39,7 @@ class Server:
         first_id: int = 1,
         hello: bool = True,
         label: bytes = LABEL,
-        version: int = 4,
+        version: int = SPEC.version,
     ) -> RawClient:
         """Return a raw client connected to this server. The caller must close the client."""
         client = RawClient(

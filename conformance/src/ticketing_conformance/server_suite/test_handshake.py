@@ -66,16 +66,17 @@ def test_a_hello_may_come_byte_by_byte(connect: Connect) -> None:
 
 @requirement("REQ-HELLO-LABEL")
 @pytest.mark.parametrize("label", [b"x", b"~" * 64, b"!host:1;python/0.1.0"])
-def test_labels_at_their_bounds(connect: Connect, label: bytes) -> None:
+@pytest.mark.parametrize("version", [4, 5])
+def test_labels_at_their_bounds(connect: Connect, label: bytes, version: int) -> None:
     """The server accepts labels at the limits of what the protocol allows."""
-    connect(label=label).settle()
+    connect(label=label, version=version).settle()
 
 
 @requirement("REQ-HELLO-LABEL")
 @pytest.mark.parametrize("bad", [0x00, 0x0A, 0x1F, 0x20, 0x7F, 0x80, 0xFF])
 def test_a_label_takes_printable_ascii_without_space(connect: Connect, bad: int) -> None:
     """A version 4 label with a space or a byte that isn't printable ASCII gets `bad_frame`."""
-    client = connect(hello=False)
+    client = connect(hello=False, version=4)
     client.send_bytes(hello_bytes(client, label=bytes([bad]) + LABEL[1:]))
     client.expect_refusal(BAD_FRAME)
 

@@ -341,47 +341,47 @@ def test_tickets_stay_when_their_connection_ends(
 def test_a_token_is_a_capability_in_both_versions(
     connect: Connect, connect_v3: ConnectV3, keys: list[bytes]
 ) -> None:
-    """Version 3 and version 4 clients can release each other's tickets by token."""
-    four, three = connect(), connect_v3()
+    """Version 3 clients and newer ones can release each other's tickets by token."""
+    newer, three = connect(), connect_v3()
     token = three.hold(keys[0])
-    four.expect("released", four.release(keys[0], token))
+    newer.expect("released", newer.release(keys[0], token))
     three.expect_quiet()
-    token = four.hold(keys[0])
+    token = newer.hold(keys[0])
     three.expect("released", three.release(keys[0], token))
-    four.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
-    token = four.hold(*keys)
+    newer.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
+    token = newer.hold(*keys)
     three.expect_error(three.release(keys[0], token), GROUP_MISMATCH)
     three.expect("released_set", three.release_set(*keys, token=token))
-    four.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
+    newer.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
 
 
-def test_an_extend_of_version_4_lengthens_a_lease_of_version_3(
+def test_an_extend_of_a_newer_client_lengthens_a_lease_of_version_3(
     connect: Connect, connect_v3: ConnectV3, key: bytes
 ) -> None:
-    four, three = connect(), connect_v3()
+    newer, three = connect(), connect_v3()
     token = three.hold(key, lease_s=WHOLE_SCALE)
-    four.expect("extended", four.extend(key, token, 60_000))
+    newer.expect("extended", newer.extend(key, token, 60_000))
     time.sleep(1.3 * WHOLE_SCALE)
     three.expect("released", three.release(key, token))
-    four.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
+    newer.take("dropped", token=token, reason=RELEASED_BY_OTHER_CLIENT)
 
 
 @requirement("REQ-V3-SHARED")
 def test_versions_take_turns_in_strict_fifo(
     connect: Connect, connect_v3: ConnectV3, keys: list[bytes]
 ) -> None:
-    """Version 3 and version 4 clients wait in the same queue and are served in order."""
+    """Version 3 clients and newer ones wait in the same queue and are served in order."""
     key, second = keys[:2]
     holder = connect()
     token = holder.hold(key)
     queue: list[tuple[RawClient | RawV3Client, tuple[bytes, ...], int]] = []
     for turn in range(20):
-        three, four = connect_v3(), connect()
+        three, newer = connect_v3(), connect()
         wanted: tuple[bytes, ...] = (key, second) if turn % 4 == 3 else (key,)
         queue.append((three, wanted, three.acquire(*wanted, wait_s=255)))
         three.settle()
-        queue.append((four, wanted, four.acquire(*wanted, wait_ms=WAIT_FOREVER)))
-        four.settle()
+        queue.append((newer, wanted, newer.acquire(*wanted, wait_ms=WAIT_FOREVER)))
+        newer.settle()
     holder.expect("released", holder.release(key, token))
     for client, names, request_id in queue:
         fields = client.reply(request_id).fields
@@ -396,7 +396,7 @@ def test_versions_take_turns_in_strict_fifo(
 
 
 def test_a_take_over_is_nothing_to_version_3(connect: Connect, connect_v3: ConnectV3) -> None:
-    """New version 4 connections don't disturb a version 3 connection."""
+    """New connections of later versions don't disturb a version 3 connection."""
     three = connect_v3()
     for number in range(3):
         connect(connection=number + 1)

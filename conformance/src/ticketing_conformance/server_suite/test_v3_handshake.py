@@ -120,13 +120,13 @@ def test_an_empty_secret_is_an_empty_key(connect_v3: ConnectV3, own_server: Star
 def test_too_many_connections_are_closed(
     connect: Connect, connect_v3: ConnectV3, own_server: StartServer
 ) -> None:
-    """Version 3 and version 4 clients count towards the same connection limit."""
+    """Version 3 clients and newer ones count towards the same connection limit."""
     server = own_server("--max-connections", "2")
-    four, three = connect(server), connect_v3(server)
+    newer, three = connect(server), connect_v3(server)
     one_more = connect_v3(server, answer=False)
     one_more.send_answer()
     one_more.expect_bare_close()
-    four.settle()
+    newer.settle()
     three.settle()
 
 

@@ -39,7 +39,7 @@ def test_both_servers_give_the_same_answers(
         there, odd = at(server), " it's \\x41\n\u202e é "
         with (
             ticketing.sync.connect(server.url, name="holder") as client,
-            PlainClient(server.address, version=5) as waiter,
+            PlainClient(server.address) as waiter,
         ):
             held = [client.acquire("pool", limit=2) for _ in range(2)] + [client.acquire(odd)]
             waiter.acquire(b"pool", wait_ms=WAIT_MS_FOREVER)
@@ -70,7 +70,7 @@ def test_a_detached_waiter_is_listed_under_its_key(program: list[str]) -> None:
         ticketing.sync.connect(server.url) as client,
         client.acquire_set(["a", "b"]),
     ):
-        with PlainClient(server.address, version=5) as waiter:
+        with PlainClient(server.address) as waiter:
             for key in (b"a", b"b"):
                 waiter.acquire(key, wait_ms=WAIT_MS_FOREVER)
             waiter.ping()

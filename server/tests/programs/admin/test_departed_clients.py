@@ -13,7 +13,7 @@ LABEL, SHOWN = "job\u202e;go/1", r"job\xe2\x80\xae;go/1"
 
 
 def hold_wait_and_leave(server: Server) -> None:
-    with PlainClient(server.address, label=LABEL, client_id=7, version=5) as client:
+    with PlainClient(server.address, label=LABEL, client_id=7) as client:
         client.execute([acquire(1, b"key"), acquire(2, b"key")])
     eventually(lambda: status(server)["waiters_detached"], "the client has left")
 

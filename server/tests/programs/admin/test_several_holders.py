@@ -51,7 +51,7 @@ def tokens(server: Server) -> Iterator[dict[str, list[int]]]:
                 tickets.append(web.acquire("converter", limit=5 - number // 20))
                 tickets.append(web.acquire(f"order/{number}"))
         tickets.append(late.acquire("catalog", shared=True))
-        waiter = stack.enter_context(PlainClient(server.address, version=5))
+        waiter = stack.enter_context(PlainClient(server.address))
         waiter.acquire(b"catalog", wait_ms=c.WAIT_MS_FOREVER)
         waiter.send(
             c.OP_ACQUIRE_LIMITED, pack("!QIIH", 9, c.WAIT_MS_FOREVER, 60_000, 7) + b"catalog"

@@ -22,7 +22,7 @@ HOLDER = 7_777
 
 
 def connect(server: Server, client_id: int = HOLDER) -> PlainClient:
-    return PlainClient(server.address, label="payouts;go/1", client_id=client_id, version=5)
+    return PlainClient(server.address, label="payouts;go/1", client_id=client_id)
 
 
 def reset(client: PlainClient) -> None:

@@ -39,9 +39,7 @@ def test_clients_that_never_read_are_closed_and_a_holder_is_not(
 
         def connect(client_id: int) -> PlainClient:
             label = "l" * c.LABEL_BYTES_MAX
-            client = PlainClient(
-                server.address, tls=tls, client_id=client_id, label=label, version=5
-            )
+            client = PlainClient(server.address, tls=tls, client_id=client_id, label=label)
             return stack.enter_context(client)
 
         holder = connect(1)

@@ -24,7 +24,7 @@ HOLDER = 7
 
 
 def connect(server: Server, client_id: int, label: str = "other;python/0") -> PlainClient:
-    return PlainClient(server.address, label=label, client_id=client_id, version=5)
+    return PlainClient(server.address, label=label, client_id=client_id)
 
 
 def give_up(waiter: PlainClient, key: bytes, wait_ms: int) -> None:

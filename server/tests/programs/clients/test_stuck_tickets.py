@@ -97,7 +97,7 @@ def test_a_ticket_is_still_stuck_after_a_restart(program: list[str], tmp_path: P
 
 
 def test_a_standby_is_not_the_oldest_waiter(program: list[str], mode: dict[str, str]) -> None:
-    with Server(program, **mode) as server, PlainClient(server.address, version=5) as client:
+    with Server(program, **mode) as server, PlainClient(server.address) as client:
         client.execute([acquire(1, b"leader"), acquire(2, b"leader")])
         assert (gauge(server, "waiters"), gauge(server, "oldest_waiter_age_seconds")) == (1, 0)
         client.execute([acquire(3, b"job"), acquire(4, b"job")])

@@ -18,7 +18,7 @@ TIMEOUTS = 58
 
 
 def connect(server: Server, client_id: int, name: str) -> PlainClient:
-    return PlainClient(server.address, label=name, client_id=client_id, version=5)
+    return PlainClient(server.address, label=name, client_id=client_id)
 
 
 def whole_log(server: Server) -> list[dict[str, Any]]:

@@ -21,7 +21,7 @@ GRANTED = bytes([c.REPLY_GRANTED])
 
 
 def connect(server: Server, client_id: int, stack: ExitStack) -> PlainClient:
-    client = PlainClient(server.address, client_id=client_id, version=c.PROTOCOL_VERSION)
+    client = PlainClient(server.address, client_id=client_id)
     return stack.enter_context(client)
 
 

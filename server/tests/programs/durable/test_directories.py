@@ -339,7 +339,7 @@ def test_what_a_release_wrote_opens_here_and_then_in_the_reference(
     access = access_settings(commit, tmp_path)
     with (
         durable(program, path, reattach_grace="1d", **access) as server,
-        PlainClient(server.address, secret_of(commit), version=5) as client,
+        PlainClient(server.address, secret_of(commit)) as client,
     ):
         for key, held_by in tokens.items():
             client.send(c.OP_INSPECT, (1).to_bytes(8) + key)
