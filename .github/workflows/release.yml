@@ -1,7 +1,7 @@
 name: Release
 on:
   push: { tags: ["v*"] }
-  # A run that is started by hand is a dry run: it leaves out the jobs `publish` and `announce`.
+  # A run that is started by hand is a dry run: it runs the job `checks`, and publishes nothing.
   workflow_dispatch:
 permissions: { contents: read }
 concurrency: { group: "release-${{ github.ref }}" }
@@ -9,6 +9,7 @@ defaults:
   run: { shell: bash }
 jobs:
   checks:
+    if: github.event_name == 'workflow_dispatch'
     strategy:
       fail-fast: false
       matrix:
@@ -22,6 +23,27 @@ jobs:
       # Without root, the runbooks and the other tests with network namespaces would skip. Git must then trust the runner's clone.
       - run: sudo git config --system --add safe.directory '*'
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ./nox -s ${{ matrix.level }}
+
+  # A tag repeats no checks. Its commit must have passed CI and a dry run.
+  checked:
+    if: github.event_name == 'push'
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { workflow: ci.yml, event: push }
+          - { workflow: release.yml, event: workflow_dispatch }
+    runs-on: ubuntu-24.04
+    permissions: { actions: read }
+    steps:
+      - run: |
+          passed=$(gh run list --commit "$GITHUB_SHA" --workflow "$WORKFLOW" --event "$EVENT" --status success --json url --jq '.[].url')
+          echo "${passed:?no $EVENT run of $WORKFLOW has passed for $GITHUB_SHA}"
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+          WORKFLOW: ${{ matrix.workflow }}
+          EVENT: ${{ matrix.event }}
 
   packages:
     runs-on: ubuntu-24.04
@@ -165,7 +187,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [checks, dry-run, downloads]
+    needs: [checked, dry-run, downloads]
     strategy: *registries
     runs-on: ubuntu-24.04
     environment: ${{ matrix.environment }}

@@ -12,7 +12,7 @@ from tools.builds.environments import WORK
 from tools.checks.levels import LEVELS, LIMIT_MINUTES, parts_of
 from tools.checks.runner import Part, Runner
 
-SLOW_LEVELS = ("ci", "full", "before-release")
+NIGHTLY_LEVELS = ("tests", "ci", "full", "before-release", "packages", "bugs")
 
 
 def is_named(part: Part, names: Sequence[str]) -> bool:
@@ -21,9 +21,9 @@ def is_named(part: Part, names: Sequence[str]) -> bool:
 
 
 def parts_beyond(parts: Sequence[Part]) -> list[Part]:
-    """Return the parts of the slow levels that aren't among `parts`."""
-    slow = {part.name: part for level in SLOW_LEVELS for part in parts_of(level)}
-    return [part for name, part in slow.items() if all(name != own.name for own in parts)]
+    """Return the parts of the nightly levels that aren't among `parts`."""
+    own = {part.name for part in parts}
+    return [part for level in NIGHTLY_LEVELS for part in parts_of(level) if part.name not in own]
 
 
 def main(arguments: list[str]) -> int:

@@ -71,9 +71,8 @@ def test_without_a_toolchain_the_skip_says_only_what_to_install(tmp_path, monkey
 
 
 def test_only_the_simulator_and_the_search_can_starve_on_a_busy_machine():
-    parts = [
-        it for level in ("tests", "full") for part in parts_of(level) for it in (part, *part.first)
-    ]
+    levels = ("tests", "ci", "full")
+    parts = [it for level in levels for part in parts_of(level) for it in (part, *part.first)]
     assert {part.name.split("/")[0] for part in parts if part.is_background} == {"sim", "search"}
 
 
