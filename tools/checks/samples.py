@@ -37,6 +37,7 @@ CLUSTER_CASES_IN_PYTHON = (
     "cluster/a-frozen-leader",
     "cluster/a-leader-that-loses-the-lead",
     "cluster/a-restricted-secret-on-each-leader",
+    "cluster/a-timed-wait-over-a-change-of-leader",
     "cluster/a-wiped-leader-comes-back",
     "cluster/all-killed-at-once",
     "cluster/five-nodes",
