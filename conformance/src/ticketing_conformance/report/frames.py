@@ -12,6 +12,7 @@ from ticketing_conformance.results import StreamText
 from ticketing_conformance.streams import HEADER_BYTES, cut, read_piece, the_spec
 
 _FIELD_BYTES_MAX = 64
+_COLUMNS = ("offset", "bytes", "read as", "expected bytes", "expected")
 
 
 @dataclass(frozen=True)
@@ -42,14 +43,17 @@ def stream_table(stream: StreamText) -> str:
     direction = "client" if stream.direction == "up" else "server"
     got = annotate(direction, bytes.fromhex(stream.hex))
     if stream.expected_hex is None:
-        cells = [[cell(html) for html in row] for row in got]
-        return table(["offset", "bytes", "read as"], cells, "stream")
+        return table(_COLUMNS[:3], [_cells(row) for row in got], "stream")
     expected = annotate(direction, bytes.fromhex(stream.expected_hex))
     rows = []
     for ours, theirs in zip_longest(got, expected, fillvalue=["", "", "nothing"]):
         kind = "" if ours[1] == theirs[1] else "differs"
-        rows.append([cell(html, kind) for html in [*ours, theirs[1], theirs[2]]])
-    return table(["offset", "bytes", "read as", "expected bytes", "expected"], rows, "stream")
+        rows.append(_cells([*ours, theirs[1], theirs[2]], kind))
+    return table(_COLUMNS, rows, "stream")
+
+
+def _cells(row: Sequence[str], kind: str = "") -> list[str]:
+    return [cell(html, kind, label=label) for html, label in zip(row, _COLUMNS, strict=False)]
 
 
 def annotate(direction: str, data: bytes) -> list[list[str]]:

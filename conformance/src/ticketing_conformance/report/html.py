@@ -105,9 +105,9 @@ def _bytes(report: Report) -> Iterator[str]:
     rows = [
         [
             f'<td title="{escape(it.about)}">{escape(it.name)}</td>',
-            cell(f"{it.size:,}"),
-            cell(f'<code title="{it.golden.digest}">{it.golden.digest[:12]}</code>', "quiet"),
-            *(_mark(it, client) for client in comparison.clients),
+            cell(f"{it.size:,}", label="bytes"),
+            cell(_digest(it), "quiet", label="SHA-256"),
+            *(_mark(it, client, report.scope.title(client)) for client in comparison.clients),
         ]
         for it in comparison.scenarios
     ]
@@ -116,13 +116,19 @@ def _bytes(report: Report) -> Iterator[str]:
     yield from _example(report, comparison.example())
 
 
-def _mark(scenario: Scenario, client: str) -> str:
+def _digest(scenario: Scenario) -> str:
+    digest = scenario.golden.digest
+    return f'<code title="{digest}">{digest[:12]}</code>'
+
+
+def _mark(scenario: Scenario, client: str, title: str) -> str:
     if result := scenario.different.get(client):
         has_page = result.outcome == "failed"
-        return cell(
-            f'<a href="{page_name(result)}">differs</a>' if has_page else "differs", "failed"
-        )
-    return cell("✓", "passed") if client in scenario.same else cell("not run", "quiet")
+        html = f'<a href="{page_name(result)}">differs</a>' if has_page else "differs"
+        return cell(html, "failed", label=title)
+    if client in scenario.same:
+        return cell("✓", "passed", label=title)
+    return cell("not run", "quiet", label=title)
 
 
 def _example(report: Report, scenario: Scenario) -> Iterator[str]:
@@ -182,12 +188,15 @@ def _requirements(report: Report) -> str:
             named += f" and {len(tests) - _TESTS_NAMED_MAX} more"
         failures = report.failures.get(known.id, [])
         kind = "failed" if failures else "passed" if tests else ""
+        text = escape(known.text)
+        if place := report.elsewhere.get(known.id):
+            text += element("p", f"Tested outside this run: {escape(place)}", "quiet")
         rows.append(
             [
                 cell(f"<code>{escape(known.id)}</code>", kind),
                 cell(f"{escape(known.side)}, {escape(known.level)}"),
-                cell(escape(known.text)),
-                cell(named or escape(report.elsewhere.get(known.id, "none in this run"))),
+                cell(text),
+                cell(named or "none in this run"),
                 cell(", ".join(map(_link, failures)), "failed" if failures else ""),
             ]
         )

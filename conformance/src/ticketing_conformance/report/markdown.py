@@ -109,10 +109,9 @@ def _reasons(title: str, results: Sequence[Result]) -> list[str]:
 def _requirements(report: Report) -> list[str]:
     named = sum(1 for _, tests in report.coverage if tests)
     lines = [f"- {name}: {len(failed)} failed" for name, failed in sorted(report.failures.items())]
-    lines += [
-        f"- {known.id} ({known.side}, {known.level}):"
-        f" {_text(report.elsewhere.get(known.id, 'not in this run'))}"
-        for known, tests in report.coverage
-        if not tests and known.id not in report.failures
-    ]
+    for known, tests in report.coverage:
+        if not tests and known.id not in report.failures:
+            place = report.elsewhere.get(known.id)
+            state = f"tested outside this run: {_text(place)}" if place else "not in this run"
+            lines.append(f"- {known.id} ({known.side}, {known.level}): {state}")
     return _folded(f"Requirements: {named} of {len(report.coverage)} have a passed test", lines)

@@ -35,7 +35,17 @@ td a { color: inherit }
 .stream td { overflow-wrap: anywhere }
 .stream th:first-child { width: 3rem }
 .stream th:nth-child(even) { width: min(12rem, 30vw) }
-.stream:has(th:nth-child(5)) { min-width: 46rem }
+@media (width < 56rem) {
+  :is(.bytes, .stream) tr { display: flex; flex-wrap: wrap; gap: .1rem .8rem; padding: .5rem 0;
+    border-bottom: 1px solid var(--line) }
+  :is(.bytes, .stream) tr:first-child, .stream td:empty { display: none }
+  :is(.bytes, .stream) td { border: 0; padding: 0 }
+  td[data-label]::before { content: attr(data-label) " "; color: var(--quiet) }
+  .bytes td:first-child { width: 100%; font-weight: 600 }
+  .bytes td:nth-child(3) { width: calc(100% - 8rem); text-align: left }
+  .stream tr { gap: 0 }
+  .stream td { width: 100%; padding: .15rem .3rem }
+  .stream td::before { font-weight: 600 } }
 .requirements td { overflow-wrap: anywhere }
 @media (width >= 64rem) {
   .requirements td:nth-child(3) { width: 35% }
@@ -83,8 +93,10 @@ def element(tag: str, html: str, kind: str = "") -> str:
     return f'<{tag} class="{kind}">{html}</{tag}>' if kind else f"<{tag}>{html}</{tag}>"
 
 
-def cell(html: str, kind: str = "") -> str:
-    """Return a table's cell."""
+def cell(html: str, kind: str = "", *, label: str = "") -> str:
+    """Return a table's cell. On a narrow screen, `label` replaces the column's heading."""
+    if label:
+        return f'<td class="{kind}" data-label="{escape(label)}">{html}</td>'
     return element("td", html, kind)
 
 
