@@ -192,3 +192,25 @@ def test_the_page_asks_for_a_pause_for_an_empty_directory(
     with running(pasted(blocks, hosts, tmp_path)):
         printed = shell(blocks["client"] + "! ticketing acquire --no-wait k 2>&1", tmp_path)
     assert "paused grants" in printed
+
+
+@pytest.mark.parametrize("mode", ["memory", "durable"])
+def test_the_server_accepts_a_longest_lease_above_a_day(
+    form: Form, mode: str, tmp_path: Path
+) -> None:
+    hosts = {"host_0": loopback_addresses(1)[0]}
+    form.fill(admin=False)
+    blocks = form.fill(mode=mode, restart_grace="2d", **hosts)
+    shell(blocks["secrets"], tmp_path)
+    acquire = "! ticketing acquire --no-wait --lease 48h k 2>&1"
+    with running(pasted(blocks, hosts, tmp_path)):
+        assert "paused grants" in shell(blocks["client"] + acquire, tmp_path)
+
+
+def test_only_a_longer_lease_raises_the_default_limit(form: Form) -> None:
+    assert "--max-lease" not in form.fill(restart_grace="24h")["command-0"]
+    assert "TICKETING_MAX_LEASE=25h\n" in form.fill(restart_grace="25h")["environment-0"]
+    assert form.page.get_attribute("[name=max-lease]", "placeholder") == "25h"
+    values = yaml.safe_load(form.fill(mode="3", platform="helm")["values"])
+    assert values["settings"]["TICKETING_MAX_LEASE"] == "25h"
+    assert "--max-lease 3d" in form.fill(platform="command", max_lease="3d")["command-0"]

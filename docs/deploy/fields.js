@@ -138,7 +138,7 @@ function restartGraceField(setting) {
       (plan.isMemory
         ? "a restart forgets all tickets, so the server then grants nothing for this long, and it refuses longer leases."
         : "a server without data may have lost its disk, so it grants nothing for this long. This delays the first start too, but no normal restart.") +
-      " With 0, it grants at once.",
+      ` With 0, it grants at once. Above ${DEFAULT_MAX_LEASE}, this also becomes --max-lease, unless you set that below.`,
     usual: (plan) => plan.usualGrace,
   };
 }

@@ -13,6 +13,7 @@ const USUAL_PORTS = SERVER.ports;
 const PORT_NAMES = /** @type {Port[]} */ (Object.keys(USUAL_PORTS));
 const LOOPBACK = "127.0.0.1";
 const NODES_MAX = 5;
+const [{ default: DEFAULT_MAX_LEASE }] = SERVER.settings.filter(({ name }) => name === "max-lease");
 const DAEMON = "ticketingd";
 const REFERENCE = "ticketing-server";
 
@@ -95,8 +96,10 @@ class Plan {
     const maxLease = answers["max-lease"];
     if (this.isMemory && maxLease && durationMs(maxLease) > durationMs(this.usualGrace)) this.usualGrace = maxLease;
     this.grace = answers["restart-grace"] || this.usualGrace;
-    /** The default of --max-lease if the grace lowers it, or "". */
-    this.usualMaxLease = this.isMemory && durationMs(this.grace) > 0 ? this.grace : "";
+    /** Whether the server would refuse the clients' longest lease by default. A grace never raises --max-lease. */
+    this.needsMaxLease = durationMs(this.grace) > durationMs(DEFAULT_MAX_LEASE);
+    /** The value of an empty --max-lease if it follows the grace, or "". */
+    this.usualMaxLease = this.needsMaxLease || (this.isMemory && durationMs(this.grace) > 0) ? this.grace : "";
   }
 
   /** @param {Port} name */
@@ -154,7 +157,8 @@ class Plan {
   /** The limits and other settings that have their own fields. */
   get chosen() {
     const names = SERVER.settings.map(({ name }) => name).filter((name) => this.accepts(name));
-    return Object.fromEntries(names.map((name) => [name, this.answers[name]]).filter(([, text]) => text));
+    const given = names.map((name) => [name, this.answers[name]]).filter(([, text]) => text);
+    return { ...(this.needsMaxLease && { "max-lease": this.grace }), ...Object.fromEntries(given) };
   }
 
   /**
