@@ -93,14 +93,20 @@ impl Table {
         suspect.is_some_and(|suspect| suspect.reported_ns.is_some())
     }
 
-    /// Return when the first waiter arrived that isn't a standby, which wants only long-held keys.
-    pub fn oldest_arrived_ns(&self) -> Option<u64> {
+    /// Return the number of the first waiter that isn't a standby, which wants only long-held keys.
+    pub fn oldest_waiter(&self) -> Option<u32> {
         let is_long_held = |&cell: &u32| self.watch.long_held.contains(self.keys.bytes(cell));
-        let next = |waiter: &&Waiter| self.waiters.get(waiter.after);
-        successors(self.waiters.get(self.line.first), next)
+        let numbered = |number| Some((number, self.waiters.get(number)?));
+        let next = |(_, waiter): &(u32, &Waiter)| numbered(waiter.after);
+        successors(numbered(self.line.first), next)
             .take(STANDBYS_MAX)
-            .find(|waiter| !waiter.keys.cells().iter().all(is_long_held))
-            .map(|waiter| waiter.arrived_ns)
+            .find(|(_, waiter)| !waiter.keys.cells().iter().all(is_long_held))
+            .map(|(number, _)| number)
+    }
+
+    /// Return when that waiter arrived.
+    pub fn oldest_arrived_ns(&self) -> Option<u64> {
+        Some(self.waiters[self.oldest_waiter()?].arrived_ns)
     }
 
     /// Note the tickets in the way of a request that has ended without its keys. A cell may be

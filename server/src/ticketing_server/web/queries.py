@@ -99,8 +99,7 @@ class Queries:
         return Response(200, json.dumps(found).encode() + b"\n", "application/json")
 
     def _overview(self) -> dict[str, Any]:
-        _, oldest = self._dispatcher.overview(1)
-        first = oldest[0] if oldest else None
+        first = self._dispatcher.oldest_waiter()
         counters = self._counters()
         level, text = health(self._state, counters.stuck_tickets)
         driver = self._state.driver

@@ -139,3 +139,17 @@ def test_the_charts_begin_after_the_log_is_replayed(program: list[str], tmp_path
         eventually(requests, "there are two samples")
         assert requests()[0] == 0
         assert json.loads(server.get("/console/overview"))["history"]["tickets"][0] == 1_000
+
+
+def test_the_oldest_waiter_is_no_standby(program: list[str]) -> None:
+    with (
+        Server(program, **CONSOLE, long_held_keys="primary/*") as server,
+        PlainClient(server.address) as holder,
+        PlainClient(server.address, client_id=2) as waiter,
+    ):
+        for key, oldest in ((b"primary/a", None), (b"orders/42", ["orders/42"])):
+            holder.hold(key)
+            waiter.acquire(key, wait_ms=c.WAIT_MS_FOREVER)
+            waiter.ping()
+            found = get(server, "overview")["oldest_waiter"]
+            assert (found and found["keys"]) == oldest
