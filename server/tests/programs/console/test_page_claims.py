@@ -17,6 +17,7 @@ from tests.programs.console.browser_page import (
 )
 from tests.programs.console.console_api import SECRET, post
 from tests.programs.locks_in_use import locks_in_use
+from tests.programs.old_tickets import keep_others_out, write_old_tickets
 from tests.programs.servers import CONSOLE, running_cluster
 
 pytestmark = pytest.mark.slow
@@ -236,10 +237,49 @@ def test_a_wait_is_a_lower_bound_after_a_change_of_leader(
         page = opened.show("")
         expect(page.locator(".foot")).to_contain_text("waiter has been waiting for at least")
         assert page.locator("td[data-title='Oldest wait']").inner_text().startswith("≥ ")
+        assert page.locator("td[data-title='Held for']").inner_text().startswith("≥ ")
+        # The figure has upper bounds, which are false for the whole wait.
+        expect(page.locator(".figure", has_text="Wait for a key")).to_contain_text(
+            "since the last reconnection"
+        )
         page.screenshot(path=tmp_path / "overview.png")
         page = opened.show("keys/orders%2F42")
         expect(page.locator("td[data-title='Waiting for']")).to_contain_text("≥ ")
         for width in (1440, 375):
             page.set_viewport_size({"width": width, "height": 900})
             page.screenshot(path=tmp_path / f"queue-{width}.png")
+        opened.close()
+
+
+@same_page
+def test_a_hold_is_a_lower_bound_after_a_restart(
+    program: list[str], browser: Any, tmp_path: Path
+) -> None:
+    tokens = write_old_tickets(tmp_path / "data", b"orders/42")
+    with (
+        patient_server(program, data_dir=str(tmp_path / "data")) as server,
+        keep_others_out(server, tokens),
+    ):
+        opened = BrowserPage(browser, server.http_url)
+        for view in ("", "keys"):
+            expect(opened.show(view).locator("td[data-title='Held for']")).to_contain_text("≥ 1 h")
+        page = opened.show("keys/orders%2F42")
+        expect(page.locator(".facts div", has_text="Held for")).to_contain_text("≥ 1 h")
+        opened.close()
+
+
+@same_page
+@pytest.mark.parametrize("is_durable", [False, True], ids=["memory", "durable"])
+def test_a_shared_hold_is_exact_only_in_memory_mode(
+    program: list[str], browser: Any, tmp_path: Path, *, is_durable: bool
+) -> None:
+    settings = {"data_dir": str(tmp_path / "data")} if is_durable else {}
+    with (
+        patient_server(program, **settings) as server,
+        ticketing.sync.connect(server.url) as client,
+        client.acquire("orders/42", shared=True),
+    ):
+        opened = BrowserPage(browser, server.http_url)
+        held = opened.show("keys/orders%2F42").locator("td[data-title='Held for']")
+        assert held.inner_text().startswith("≥ ") == is_durable
         opened.close()

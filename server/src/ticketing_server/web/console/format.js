@@ -34,6 +34,10 @@ export function duration(seconds) {
 // reconnection, such as after a change of leader.
 export const lowerBound = (seconds) => (seconds < 0.001 ? "0 ms" : duration(seconds));
 
+// Writes how long a ticket has been held. Only in memory mode is that exact: a stored ticket outlives
+// restarts and changes of leader, and its clock stands still during them.
+export const heldFor = ({ mode }, { held_s }) => (mode === "memory" ? duration(held_s) : `≥ ${lowerBound(held_s)}`);
+
 // Writes a bound of a histogram's bucket without rounding it. Returns the number and the unit.
 function bound(seconds) {
   if (seconds < 1) return [Math.round(seconds * 1e6) / 1000, "ms"];

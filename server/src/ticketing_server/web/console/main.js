@@ -18,7 +18,10 @@ let data = null;
 // For each list, the pages up to the current one. A key's holders are the only second list in a view.
 const firstPages = () => ({ main: [{ after: "", passed: 0 }], holders: [{ after: "", passed: 0 }] });
 const currentPages = () => ({ main: pages.main.at(-1), holders: pages.holders.at(-1) });
-let pages = firstPages();
+// The browser's history keeps the reader's place in each view.
+let pages = history.state?.pages ?? firstPages();
+// Scrolls to the reader's place, once the next data is drawn.
+let scrollToPlace = null;
 let shown = null;
 let run = 0;
 let timer = 0;
@@ -64,6 +67,8 @@ async function refresh() {
     if (mine !== run) return;
     [server, data, shown, answeredAt] = [status, found, currentPages(), Date.now()];
     draw(to);
+    scrollToPlace?.();
+    scrollToPlace = null;
   } catch (error) {
     if (mine !== run) return;
     fail(error);
@@ -163,8 +168,13 @@ function show(text, kind) {
   refresh();
 }
 
-function toFirstPage() {
-  pages = firstPages();
+function rememberPlace() {
+  history.replaceState({ pages, scrollY }, "");
+}
+
+function scrollToFirstRow(card) {
+  card.scrollIntoView();
+  card.querySelector("table")?.focus({ preventScroll: true });
 }
 
 function nextPage(list) {
@@ -194,10 +204,18 @@ $("view").addEventListener("click", (event) => {
   // Until the next page arrives, the buttons still belong to the old one.
   if (list && shown[list] !== pages[list].at(-1)) return;
   HANDLERS[name]({ list, token });
-  if (list) refresh();
+  if (!list) return;
+  rememberPlace();
+  const card = event.target.closest(".card");
+  scrollToPlace = () => scrollToFirstRow(card);
+  refresh();
+});
+document.addEventListener("click", (event) => {
+  if (event.target.closest("a")) rememberPlace();
 });
 $("text").addEventListener("input", () => {
-  toFirstPage();
+  pages = firstPages();
+  scrollToPlace = null;
   history.replaceState(null, "", searched() ? SEARCH + new URLSearchParams({ text: searched() }) : "#/keys");
   // An answer that is still on its way belongs to the old text.
   run += 1;
@@ -226,9 +244,10 @@ document.querySelector(".skip").addEventListener("click", (event) => {
   $("main").focus();
 });
 addEventListener("hashchange", () => {
-  toFirstPage();
+  const place = history.state ?? { pages: firstPages(), scrollY: 0 };
+  pages = place.pages;
+  scrollToPlace = () => scrollTo(0, place.scrollY);
   $("text").value = route().text ?? "";
-  scrollTo(0, 0);
   $("main").focus({ preventScroll: true });
   refresh();
 });

@@ -1,7 +1,7 @@
 // The parts that several views share.
 
 import { h } from "./dom.js";
-import { NONE, client, count, duration, lowerBound, plural, readable } from "./format.js";
+import { NONE, client, count, duration, heldFor, lowerBound, plural, readable } from "./format.js";
 
 export const keyHash = (key) => `#/keys/${encodeURIComponent(readable(key))}`;
 
@@ -23,7 +23,7 @@ export const stuckTag = (ticket) => ticket.stuck && h("span", { class: "tag bad"
 // A table that becomes a list of cards on narrow screens. Columns are { title, kind }, and rows are
 // { key, cells }. The roles are written out, because browsers drop them when CSS changes the layout.
 export function table(label, columns, rows) {
-  return h("table", { role: "table", "aria-label": label },
+  return h("table", { role: "table", "aria-label": label, tabindex: -1 },
     h("thead", { role: "rowgroup" }, h("tr", { role: "row" },
       columns.map(({ title, kind }) => h("th", { role: "columnheader", scope: "col", class: kind }, title)))),
     h("tbody", { role: "rowgroup" }, rows.map(({ key, cells }) => h("tr", { role: "row", "data-key": key },
@@ -44,13 +44,13 @@ export function sharers({ holder_count, limit, shared }) {
   return shared ? plural(holder_count, "reader") : `${count(holder_count)} of at most ${count(limit)}`;
 }
 
-export function keyTable(label, keys, isPaused) {
+export function keyTable(server, label, keys) {
   return table(label, KEY_COLUMNS, keys.map(({ key, ticket, waiters, waited_s, ...row }) => ({
     key,
     cells: [
       keyLink(key),
-      ticket ? [clientName(ticket), stuckTag(ticket), ticket.limit !== 1 && h("span", { class: "tag shared" }, sharers(row))] : h("span", { class: "dim" }, isPaused ? "unknown: grants are paused" : "nobody"),
-      ticket ? duration(ticket.held_s) : NONE,
+      ticket ? [clientName(ticket), stuckTag(ticket), ticket.limit !== 1 && h("span", { class: "tag shared" }, sharers(row))] : h("span", { class: "dim" }, server.grants_paused ? "unknown: grants are paused" : "nobody"),
+      ticket ? heldFor(server, ticket) : NONE,
       ticket ? duration(ticket.left_s) : NONE,
       waiters ? h("span", { class: "waiting" }, count(waiters)) : h("span", { class: "dim" }, "0"),
       waited_s === null ? NONE : `≥ ${lowerBound(waited_s)}`,

@@ -2,7 +2,7 @@
 
 import { chart } from "./chart.js";
 import { h } from "./dom.js";
-import { NONE, bucket, client, count, duration, lowerBound, percentile99, plural, readable, sharing } from "./format.js";
+import { NONE, bucket, client, count, duration, heldFor, lowerBound, percentile99, plural, readable, sharing } from "./format.js";
 import { clientName, empty, facts, keyLink, keyTable, pager, sharers, stuckTag, table } from "./parts.js";
 
 const last = (values) => values.at(-1) ?? null;
@@ -18,12 +18,14 @@ function figure(title, value, unit, more, drawing, marks = []) {
 }
 
 // The server knows only the bucket of each percentile, so the lines show the buckets' upper bounds.
+// A waiter's time starts anew when it reconnects, so these are no bounds for its whole wait.
 function waits({ wait_p50_s: medians, wait_p99_s: slowest, interval_s }) {
   const line = (buckets, kind) => ({ values: buckets.map((bounds) => bounds && (bounds[1] ?? bounds[0])), kind });
   const unbounded = slowest.find((bounds) => bounds?.[1] === null);
   const highest = (top) => bucket(unbounded ?? [0, top]);
-  return figure("Wait for a key", bucket(last(medians)), "median", last(slowest) ? percentile99(last(slowest)) : "no waiter granted lately",
-    chart([line(slowest, "main"), line(medians, "second")], "Wait for a key, 99th percentile", highest, interval_s), ["second", "main"]);
+  const title = ["Wait for a key ", h("small", {}, "since the last reconnection")];
+  return figure(title, bucket(last(medians)), "median", last(slowest) ? percentile99(last(slowest)) : "no waiter granted lately",
+    chart([line(slowest, "main"), line(medians, "second")], "Wait for a key since the last reconnection, 99th percentile", highest, interval_s), ["second", "main"]);
 }
 
 // The server remembers lists of keys that take it long to make.
@@ -52,7 +54,7 @@ function stuckTickets(server) {
     h("div", { class: "head" }, h("h2", {}, "Stuck tickets"), total > stuck.length && h("span", { class: "dim" }, `the oldest ${count(stuck.length)} of ${count(total)}`)),
     table("Stuck tickets", [...STUCK_COLUMNS, ...(canEnd(server) ? [ACTION_COLUMN] : [])], stuck.map(({ key, ticket }) => ({
       key: ticket.token,
-      cells: [keyLink(key), clientName(ticket), h("code", {}, ticket.token), duration(ticket.held_s), ...(canEnd(server) ? [endButton("releaseStuck", ticket)] : [])],
+      cells: [keyLink(key), clientName(ticket), h("code", {}, ticket.token), heldFor(server, ticket), ...(canEnd(server) ? [endButton("releaseStuck", ticket)] : [])],
     }))),
     h("p", { class: "foot" }, `Each holder keeps others out and still renews its lease. ${STUCK_ADVICE}`,
       server.actions_off && server.knows_clients && ` To end tickets here, ${server.actions_off}.`));
@@ -78,8 +80,8 @@ export function overview(server, { keys, age_s }) {
         chart([{ values: history.waiters, kind: "main" }], "Waiters", count, history.interval_s))),
     h("section", { class: "card list" },
       h("div", { class: "head" }, h("h2", {}, "Longest queues", asOf(age_s)), h("a", { href: "#/keys" }, "All keys")),
-      queued.length ? keyTable("Longest queues", queued, server.grants_paused) : empty("Nobody is waiting", "As soon as clients wait for a key, you can see here who holds it."),
-      oldest && h("p", { class: "foot" }, "Longest wait: ", h("strong", { dir: "auto" }, client(oldest).name), ` has been waiting for at least ${lowerBound(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
+      queued.length ? keyTable(server, "Longest queues", queued) : empty("Nobody is waiting", "As soon as clients wait for a key, you can see here who holds it."),
+      oldest && h("p", { class: "foot" }, "Longest wait, apart from long-held keys: ", h("strong", { dir: "auto" }, client(oldest).name), ` has been waiting for at least ${lowerBound(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
   ];
 }
 
@@ -96,7 +98,7 @@ export function keys(server, data, text) {
     h("p", { class: "dim count" }, h("span", { role: "status" }, text && `${plural(matching, "key")} with “${text}” in the key or in a client's name`),
       !text && `${plural(matching, "key")}, longest queues first`, asOf(age_s)),
     h("section", { class: "card list" },
-      rows.length ? keyTable("Keys", rows, server.grants_paused) : noKeys(matching, text),
+      rows.length ? keyTable(server, "Keys", rows) : noKeys(matching, text),
       pager({ passed, shown: rows.length, total: matching, noun: "keys", hasMore: after !== null })),
   ];
 }
@@ -125,7 +127,7 @@ function holder(server, { key, ticket, waiters }) {
       h("div", {}, h("h2", {}, "Held by"), h("p", { class: "value" }, clientName(ticket), stuckTag(ticket))),
       canEnd(server) && h("button", { class: "danger", "data-do": "release" }, "End ticket …")),
     facts([
-      ["Held for", duration(ticket.held_s)],
+      ["Held for", heldFor(server, ticket)],
       ["Lease left", duration(ticket.left_s)],
       ["Waiters", count(waiters)],
       ticket.peer && ["Address", ticket.peer],
@@ -152,7 +154,7 @@ function holders(server, data, passed) {
       cells: [
         [clientName(ticket), stuckTag(ticket), h("span", { class: "tag shared" }, sharing(ticket))],
         h("code", {}, ticket.token),
-        duration(ticket.held_s),
+        heldFor(server, ticket),
         duration(ticket.left_s),
         ...(canEnd(server) ? [endButton("release", ticket)] : []),
       ],
