@@ -75,7 +75,7 @@ def test_the_check_command_accepts_the_spec_and_refuses_a_broken_file(
     assert "broken.toml: the file: lacks limit, context" in capsys.readouterr().err
 
 
-def test_core_marks_stay_out_of_the_digest(tmp_path):
+def test_core_marks_and_variables_stay_out_of_the_digest(tmp_path):
     def changed(old, new):
         text = (SPEC_DIR / "ticketing.toml").read_text("utf-8")
         (tmp_path / "ticketing.toml").write_text(text.replace(old, new), "utf-8")
@@ -85,5 +85,7 @@ def test_core_marks_stay_out_of_the_digest(tmp_path):
     marked = changed("\ncore = [\n", f"\ncore = [\n{mark}\n")
     assert marked.core == (CoreRule("REQ-TLS-PEM", "tls", by_reading=True), *SPEC.core)
     assert marked.digest == SPEC.digest
+    added = changed("\nvariable = [\n", '\nvariable = [\n"TICKETING_NEW",\n')
+    assert (added.variables, added.digest) == (("TICKETING_NEW", *SPEC.variables), SPEC.digest)
     assert changed("is never reused", "is reused").digest != SPEC.digest
     assert changed("the lease is 0", "the lease is 1").digest != SPEC.digest

@@ -266,6 +266,8 @@ class Spec:
     machines: tuple[Machine, ...]
     metrics: tuple[Metric, ...]
     core: tuple[CoreRule, ...] = ()
+    variables: tuple[str, ...] = ()
+    """The environment variables that are not settings of a server."""
 
     def constant(self, name: str) -> int:
         for constant in self.constants:
@@ -445,13 +447,14 @@ def build_spec(file: str, data: bytes, raw: dict[str, Any]) -> Spec:
             CoreRule(c["id"], c.get("only_with", ""), c.get("by_reading", False))
             for c in raw.get("core", [])
         ),
+        variables=tuple(raw.get("variable", [])),
     )
 
 
 def _digest(data: bytes) -> str:
-    """Identify what peers must agree on. Metrics and core marks are no reason to rebuild them."""
+    """Identify what peers must agree on, which excludes metrics, core marks and variables."""
     data = re.sub(rb"(?ms)^metric = \[$.*?^\]$", b"", data)
-    data = re.sub(rb"(?ms)^core = \[$.*?^\]\n+", b"", data)
+    data = re.sub(rb"(?ms)^(?:core|variable) = \[$.*?^\]\n+", b"", data)
     return hashlib.sha256(data).hexdigest()[:16]
 
 

@@ -6,24 +6,11 @@ from difflib import get_close_matches
 
 from ticketing_server.settings.as_written import trimmed
 from ticketing_server.settings.table import ENV_PREFIX, SETTINGS
+from ticketing_server.settings.variables_gen import OTHER_VARIABLES
 
 _OF_SERVERS = {setting.env for setting in SETTINGS} | {
     ENV_PREFIX + name for name in ("SECRET", "ADMIN_SECRET", "CLUSTER_SECRET")
 }
-_OF_OTHERS = {
-    "TICKETING_ADMIN_ADDRESS",
-    "TICKETING_CA_FILE",
-    "TICKETING_CLIENT_CERT_FILE",
-    "TICKETING_CLIENT_KEY_FILE",
-    "TICKETING_ENVIRONMENT_ON_STDIN",
-    "TICKETING_KEY",
-    "TICKETING_KEYS",
-    "TICKETING_KEY_PREFIX",
-    "TICKETING_NAME",
-    "TICKETING_TOKEN",
-    "TICKETING_URL",
-}
-"""The variables of the clients, the admin commands and the package's unit."""
 
 
 def unknown_variables(env: Mapping[str, str]) -> list[str]:
@@ -37,7 +24,7 @@ def unknown_variables(env: Mapping[str, str]) -> list[str]:
     )
     found = []
     for name in sorted(env):
-        is_known = trimmed(name) in _OF_SERVERS | _OF_OTHERS or name.startswith(of_kubernetes)
+        is_known = trimmed(name) in _OF_SERVERS | OTHER_VARIABLES or name.startswith(of_kubernetes)
         if name.startswith(ENV_PREFIX) and trimmed(env[name]) and not is_known:
             close = get_close_matches(name.upper(), _OF_SERVERS, n=1, cutoff=0.85)
             meant = f"; did you mean {close[0]}?" if close else ""

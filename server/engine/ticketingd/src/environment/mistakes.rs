@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::reader::{LINE_ENDS, Statement, statements};
 use crate::settings::as_written::{is_wrapped, trimmed};
-use crate::settings::sources::{OTHER_VARIABLES, all_variables};
+use crate::settings::sources::all_variables;
+use crate::settings::variables_gen::OTHER_VARIABLES;
 
 const PREFIX: &str = "TICKETING_";
 const BACKUP_VARIABLES: [&str; 2] = ["BACKUP_DIR", "BACKUP_KEEP"];

@@ -21,6 +21,7 @@ pub mod status;
 pub mod table;
 pub mod tls;
 pub mod values;
+pub mod variables_gen;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -11,24 +11,11 @@ use super::error::{Checked, wrong};
 use super::mix_ups;
 use super::table::{Kind, REFUSED, SETTINGS, Setting};
 use super::values::{self, Address};
+use super::variables_gen::OTHER_VARIABLES;
 
 pub const SECRET_VARIABLE: &str = "TICKETING_SECRET";
 pub const ADMIN_SECRET_VARIABLE: &str = "TICKETING_ADMIN_SECRET";
 pub const CLUSTER_SECRET_VARIABLE: &str = "TICKETING_CLUSTER_SECRET";
-/// The variables of the clients, the admin commands and the package's unit.
-pub const OTHER_VARIABLES: [&str; 11] = [
-    "TICKETING_ADMIN_ADDRESS",
-    "TICKETING_CA_FILE",
-    "TICKETING_CLIENT_CERT_FILE",
-    "TICKETING_CLIENT_KEY_FILE",
-    "TICKETING_ENVIRONMENT_ON_STDIN",
-    "TICKETING_KEY",
-    "TICKETING_KEYS",
-    "TICKETING_KEY_PREFIX",
-    "TICKETING_NAME",
-    "TICKETING_TOKEN",
-    "TICKETING_URL",
-];
 
 #[derive(Default)]
 pub struct Given {
