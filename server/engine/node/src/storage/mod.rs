@@ -1,8 +1,9 @@
 //! A node's durable state: its write-ahead log, its snapshot and its identity, in one directory.
 //!
 //! [`store::Store`] writes them, and states their invariants. At a start, [`wal`] replays the log
-//! and `recovery` checks that nothing is missing. [`reader`] reads entries back for other threads.
-//! All I/O goes through [`directory::Directory`]. spec/FORMATS.md has the byte layouts.
+//! and `recovery` checks that nothing is missing, before `store/opening.rs` repairs the rest.
+//! [`reader`] reads entries back for other threads. All I/O goes through [`directory::Directory`].
+//! spec/FORMATS.md has the byte layouts.
 //!
 //! # The files
 //!

@@ -1,28 +1,28 @@
-//! Writes a node's Raft state to its directory, and recovers it at startup. [`crate::storage`]
-//! explains the order of the writes, and what a crash leaves.
+//! Writes a node's Raft state to its directory. [`crate::storage`] explains the order of the
+//! writes, and what a crash leaves.
 //!
 //! If `write` or `mark_snapshot` fails, the state on disk is unknown until the node restarts.
+
+mod opening;
+mod spare;
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::mem::take;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
-use super::directory::{Directory, OpenError};
+use self::spare::Spare;
+use super::directory::Directory;
 use super::identity::{Identity, write_identity};
-use super::names::{is_leftover, is_snapshot, is_torn};
-use super::reader::{Contents, Locations, Reader};
+use super::reader::{Locations, Reader};
 use super::records::{ENTRY_OVERHEAD, HARD_STATE_BYTES, HEADER_BYTES, MARK_BYTES};
 use super::records::{Encoder, Header, Location, Mark, align, encode_closing};
-use super::recovery::{identify, marked_snapshot, restored_state};
-use super::wal::{Position, Recovered, Torn, read_log, segment_name};
+use super::wal::{Position, segment_name};
 use crate::formats_gen::*;
 use crate::raft::messages::{Entry, FOUND, HardState, Snapshot};
 use crate::raft::saves::Save;
 use crate::raft::state::Restored;
 
-/// How many copies of torn writes are kept.
-const KEPT_TORN: usize = 3;
 /// The capacity that the buffer for groups keeps between writes.
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
 
@@ -53,17 +53,6 @@ pub struct Opened {
     pub restored: Restored,
     /// The contents of the file of `restored.snapshot`.
     pub snapshot_file: Option<Vec<u8>>,
-}
-
-/// The next segment, which another thread may be creating.
-#[derive(Default)]
-struct Spare {
-    /// The size of the file once it is synced, and 0 until then.
-    bytes: usize,
-    /// Whether the task that creates the file has yet to finish.
-    is_preparing: bool,
-    /// Why the last attempt failed, until one succeeds.
-    shortage: Option<Arc<io::Error>>,
 }
 
 /// A data directory that is open for writing.
@@ -122,92 +111,12 @@ pub struct Store {
 }
 
 impl Store {
-    /// Open a data directory. `entropy` supplies the identity of a new one.
-    pub fn open(
-        directory: Arc<dyn Directory>,
-        entropy: &mut dyn FnMut() -> u64,
-        sizes: Sizes,
-    ) -> Result<Opened, OpenError> {
-        Store::open_checked(directory, entropy, sizes, |_, _| Ok(()))
-    }
-
-    /// Like `open`, but `check` gets the state and the snapshot file before the log is changed.
-    pub fn open_checked(
-        directory: Arc<dyn Directory>,
-        entropy: &mut dyn FnMut() -> u64,
-        sizes: Sizes,
-        check: impl FnOnce(&Restored, Option<&[u8]>) -> Result<(), OpenError>,
-    ) -> Result<Opened, OpenError> {
-        let identity = identify(&*directory, entropy)?;
-        let mut log = read_log(&*directory, identity.log_id)?;
-        let snapshot_file = log
-            .replay
-            .mark
-            .as_ref()
-            .map(|mark| marked_snapshot(&*directory, mark))
-            .transpose()?;
-        let restored = restored_state(&*directory, &mut log.replay, &identity)?;
-        check(&restored, snapshot_file.as_deref())?;
-        let contents = Contents {
-            mark: log.replay.mark.take(),
-            locations: take(&mut log.replay.locations),
-        };
-        let highest_of = |segment| {
-            (
-                segment,
-                log.replay.highest_index.get(&segment).copied().unwrap_or(0),
-            )
-        };
-        let mut store = Store {
-            identity,
-            notes: Vec::new(),
-            in_background: Box::new(|task| {
-                task();
-                Box::new(|| ())
-            }),
-            spare_bytes_max: Arc::new(|| usize::MAX),
-            wait_to_retry: Box::new(Some), // Every error is final.
-            reader: Reader {
-                directory,
-                contents: Arc::new(Mutex::new(contents)),
-            },
-            sizes,
-            hard_state: log.replay.hard_state,
-            position: log.position,
-            last_index: log.replay.last_index,
-            segment: log.position.segment,
-            offset: align(log.position.end),
-            capacity: log.segment_bytes.saturating_sub(SECTOR_BYTES),
-            highest_index: log.segments.iter().copied().map(highest_of).collect(),
-            spare: Arc::default(),
-            wait_for_spare: None,
-            is_poisoned: false,
-            buffer: Vec::new(),
-        };
-        store.repair(&log)?;
-        store.note_log(cluster_id(
-            restored.snapshot.as_ref(),
-            [&restored.entries[..]],
-        ))?;
-        Ok(Opened {
-            store,
-            restored,
-            snapshot_file,
-        })
-    }
-
     pub fn directory(&self) -> &Arc<dyn Directory> {
         &self.reader.directory
     }
 
     pub fn reader(&self) -> &Reader {
         &self.reader
-    }
-
-    /// The error that prevented the creation of another segment. While there is one, the log can't
-    /// grow, and the rest of the current segment is reserved for votes.
-    pub fn shortage(&self) -> Option<Arc<io::Error>> {
-        lock(&self.spare).shortage.clone()
     }
 
     /// Write `saves` in order as one group, and sync them. Only the first may have a snapshot, and
@@ -318,132 +227,6 @@ impl Store {
                 return Err(fatal);
             }
         }
-    }
-
-    /// Create the next segment once the current one is half full. This is safe to retry.
-    pub fn prepare(&mut self) {
-        if self.offset * 2 < self.capacity {
-            return;
-        }
-        let mut spare = lock(&self.spare);
-        if spare.bytes > 0 || spare.is_preparing {
-            return;
-        }
-        spare.is_preparing = true;
-        drop(spare);
-        let directory = self.directory().clone();
-        let spare = self.spare.clone();
-        let spare_bytes_max = self.spare_bytes_max.clone();
-        let mut sizes = vec![
-            self.next_segment_bytes().max(self.sizes.first),
-            self.next_segment_bytes().min(self.sizes.first),
-        ];
-        sizes.dedup();
-        self.wait_for_spare = Some((self.in_background)(Box::new(move || {
-            // If space is short, the smallest size may still fit.
-            let mut shortage = Some(Arc::new(ErrorKind::StorageFull.into()));
-            let bytes_max = spare_bytes_max();
-            for size in sizes.into_iter().filter(|&size| size <= bytes_max) {
-                shortage = make_spare(&*directory, &spare, size).err().map(Arc::new);
-                if shortage.is_none() {
-                    break;
-                }
-            }
-            let mut spare = lock(&spare);
-            spare.shortage = shortage;
-            spare.is_preparing = false;
-        })));
-    }
-
-    // Opening
-
-    /// Clean up after the previous process, sync the recovered data, and write a new group. Raft
-    /// may rely only on synced data. After the new group, damage to older data can't pass for a
-    /// torn write.
-    fn repair(&mut self, log: &Recovered) -> io::Result<()> {
-        // On a full disk, the copies and the next segment need the spare's space.
-        self.delete_files(|name| is_leftover(name) && !is_snapshot(name))?;
-        log.torn
-            .iter()
-            .try_for_each(|torn| self.copy_torn_write(torn))?;
-        for &segment in &log.surplus {
-            self.directory().unlink(&segment_name(segment))?;
-        }
-        if !log.segments.is_empty() {
-            // After a failed sync, the page cache may hold data that is not on disk, and that
-            // another sync would skip. So the same bytes are written again.
-            let name = segment_name(self.segment);
-            self.directory()
-                .write_at(&name, log.last_group, &log.last_bytes)?;
-            self.directory().sync(&name)?;
-        }
-        // Until that sync, a power failure could have brought the previous mark back.
-        let marked = self.reader.mark().map(|mark| mark.name());
-        self.delete_files(|name| is_snapshot(name) && Some(name) != marked.as_deref())?;
-        if let [.., previous, _] = log.segments[..] {
-            self.close_segment(previous)?;
-        }
-        self.directory().sync_directory()?;
-        if !log.torn.is_empty() {
-            // Treat the segment as full, to force a new one. If the discarded tail were
-            // overwritten, parts of it could reappear after a crash.
-            self.offset = self.capacity;
-            self.make_spare_that_fits()?;
-        }
-        let mut encoder = self.begin_group(HARD_STATE_BYTES)?;
-        encoder.hard_state(self.hard_state);
-        self.finish_group(encoder)
-    }
-
-    /// Create the segment that follows a torn write, with a smaller size if the disk is full. The
-    /// deleted spare may have freed only `Sizes::first` bytes, and the copies took some of them.
-    fn make_spare_that_fits(&self) -> io::Result<()> {
-        let make = |size| make_spare(&**self.directory(), &self.spare, size);
-        let first = self.sizes.first;
-        for size in [first, align(first / 2)] {
-            match make(size) {
-                Err(error) if is_full(&error) => {}
-                result => return result,
-            }
-        }
-        make(align(first / 4))
-    }
-
-    /// Copy torn bytes to a file for the operator. They leave the log, but this doesn't erase them
-    /// from their segment.
-    fn copy_torn_write(&mut self, torn: &Torn) -> io::Result<()> {
-        let Torn {
-            segment,
-            offset,
-            length,
-        } = *torn;
-        let directory = &self.reader.directory;
-        let source = segment_name(segment);
-        let name = format!("{TORN_PREFIX}{segment:012}-{offset}");
-        directory.put(&name, &directory.read_part(&source, offset, length)?)?;
-        self.notes.push(format!(
-            "the end of the log is unreadable: {length} bytes at byte {offset} of {source} were \
-             skipped, and copied to {}/{name}. Either a write was interrupted, which is harmless, \
-             or the disk has damaged the last write, which may have held a grant",
-            directory.label()
-        ));
-        let kept: Vec<String> = directory
-            .list()?
-            .into_iter()
-            .filter(|name| is_torn(name))
-            .collect();
-        kept[..kept.len().saturating_sub(KEPT_TORN)]
-            .iter()
-            .try_for_each(|old| directory.unlink(old))
-    }
-
-    fn delete_files(&self, matches: impl Fn(&str) -> bool) -> io::Result<()> {
-        for name in self.directory().list()? {
-            if matches(&name) {
-                self.directory().unlink(&name)?;
-            }
-        }
-        Ok(())
     }
 
     // Groups
@@ -603,40 +386,6 @@ impl Store {
         }
     }
 
-    // Segments
-
-    /// Turn the spare into the next segment, of at least `need` bytes.
-    fn roll_segment(&mut self, need: usize) -> io::Result<()> {
-        let pending = self.wait_for_spare.take();
-        if let Some(wait) = pending {
-            wait();
-        }
-        if lock(&self.spare).bytes < need {
-            // The log waits for this file, so `spare_bytes_max` doesn't limit its size.
-            self.with_retries(|| {
-                make_spare(&**self.directory(), &self.spare, need.max(self.sizes.first))
-            })?;
-        }
-        self.segment = next_number(self.segment)?;
-        // The new name may need a new block in the directory.
-        self.with_retries(|| {
-            self.directory()
-                .rename(SPARE_FILE, &segment_name(self.segment))
-        })?;
-        self.directory().sync_directory()?;
-        let segment_bytes = take(&mut lock(&self.spare).bytes);
-        self.capacity = segment_bytes - SECTOR_BYTES;
-        self.offset = 0;
-        Ok(())
-    }
-
-    fn next_segment_bytes(&self) -> usize {
-        self.sizes
-            .first
-            .max(2 * (self.capacity + SECTOR_BYTES))
-            .min(self.sizes.largest)
-    }
-
     // Identity
 
     /// Record that a log exists, so that recovery notices if it goes missing.
@@ -681,25 +430,6 @@ pub fn is_full(error: &io::Error) -> bool {
         error.kind(),
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded
     )
-}
-
-fn lock(spare: &Mutex<Spare>) -> MutexGuard<'_, Spare> {
-    spare.lock().expect("no panic in another thread")
-}
-
-fn make_spare(directory: &dyn Directory, spare: &Mutex<Spare>, size: usize) -> io::Result<()> {
-    lock(spare).bytes = 0;
-    let made = directory
-        .create(SPARE_FILE, size)
-        .and_then(|()| directory.sync(SPARE_FILE));
-    if made.is_err() {
-        _ = directory.unlink(SPARE_FILE);
-        return made;
-    }
-    let mut spare = lock(spare);
-    spare.bytes = size;
-    spare.shortage = None;
-    Ok(())
 }
 
 fn next_number(number: u64) -> io::Result<u64> {
