@@ -59,8 +59,8 @@
 //! # Reading order
 //!
 //! 1. The turn: [`values`], [`node`] with `node/turns.rs`, and [`effects`].
-//! 2. From a request to an entry: [`serving`], `leadership`, `turn_queue`, `proposals`, `callers`
-//!    and [`entries`].
+//! 2. From a request to an entry: [`serving`] with `serving/`, `leadership`, `turn_queue`,
+//!    `proposals`, `callers` and [`entries`].
 //! 3. From an entry to the state: `backlog` and [`replica`].
 //! 4. Compaction and disk usage: `snapshots`, [`snapshot_file`], [`log_usage`] and `node/disk.rs`.
 //! 5. Bootstrap, upgrades and recovery: [`membership`], [`founding`], `versions` and [`successor`].
