@@ -138,6 +138,26 @@ def test_the_log_goes_on_in_a_segment_that_is_prepared(program: list[str], tmp_p
         assert answer(server, b"key") == c.REPLY_TIMED_OUT
 
 
+def test_a_snapshot_without_a_descriptor_does_not_blame_the_disk(
+    program: list[str], tmp_path: Path
+) -> None:
+    def is_ready() -> bool:
+        reason = readiness(server)
+        assert reason == "ready" or SHORT in reason
+        return reason == "ready"
+
+    with durable(program, tmp_path) as server, flooder(server) as client:
+        with injected(server.pid, OPENS, "error=EMFILE"):
+            eventually(lambda: c.REPLY_ERROR in dict(client.ask(FILLER)), "the log can't grow")
+            logs(server, "table_too_large")
+        (line,) = (it for it in server.log.splitlines() if "table_too_large" in it)
+        assert SHORT in line
+        assert "fit on the disk" not in line
+        # The log can grow again before the snapshot is stored, and requests are refused until then.
+        eventually(is_ready, "the server recovers")
+        assert answer(server, b"key") == c.REPLY_GRANTED
+
+
 @only_ticketingd("The Python server keeps its log's entries in memory.")
 def test_a_replay_waits_for_a_descriptor(
     program: list[str], stack: ExitStack, tmp_path: Path

@@ -85,6 +85,7 @@ def test_leases_end_and_nothing_is_granted_until_the_snapshot_fits(
             wait_until_ready(server)
             assert client.execute([acquire(2, b"refused")]) == b"A"
         assert server.logged("warning table_too_large")
+        assert "the snapshot doesn't fit on the disk" in server.log
         eventually(lambda: server.log.count(RECOVERED) > recoveries, "the recovery is logged")
         server.kill()
         server.start()

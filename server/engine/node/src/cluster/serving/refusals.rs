@@ -21,7 +21,9 @@ impl<S> Dispatcher<S, Serving> {
     ) {
         let refused_all = self.mode.refuses_all();
         self.mode.is_disk_full = is_full;
-        self.mode.full_cause = cause.into();
+        if is_full {
+            self.mode.full_cause = cause.into();
+        }
         self.refuse_or_resume(refused_all, unsynced);
     }
 
