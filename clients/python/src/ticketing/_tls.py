@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from ticketing._host.environment import unexpanded_hint, variable
-from ticketing._host.hidden import Hidden, hiding_variables
+from ticketing._host.hidden import hiding_variables
 from ticketing._wire.constants_gen import TLS_FILE_BYTES_MAX
 from ticketing.errors import InvalidArgumentError
 
@@ -35,8 +35,7 @@ class TlsOptions:
       default: TICKETING_CA_FILE
     - `cert_file`, `key_file`: the client's certificate and private key, if the server requires
       them; default: TICKETING_CLIENT_CERT_FILE and TICKETING_CLIENT_KEY_FILE
-    - `key_password`: the password for the private key; reading it back gives a placeholder, which
-      you can pass to other options
+    - `key_password`: the password for the private key
     - `server_name`: the name expected in the server's certificate, if not the URL's host
 
     The client uses TLS 1.2 or newer, and reads the files again for each new connection. If they
@@ -46,13 +45,8 @@ class TlsOptions:
     ca_file: str | os.PathLike[str] | None = None
     cert_file: str | os.PathLike[str] | None = None
     key_file: str | os.PathLike[str] | None = None
-    key_password: str | Hidden[str] | None = field(default=None, repr=False)
+    key_password: str | None = field(default=None, repr=False)
     server_name: str | None = None
-
-    def __post_init__(self) -> None:
-        # `repr=False` doesn't hide the password from `dataclasses.asdict`.
-        if self.key_password is not None and not isinstance(self.key_password, Hidden):
-            object.__setattr__(self, "key_password", Hidden(self.key_password))
 
     @hiding_variables()
     def context(self) -> ssl.SSLContext:
@@ -70,7 +64,7 @@ class TlsOptions:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         if self.cert_file is not None:
             try:
-                context.load_cert_chain(self.cert_file, self.key_file, _password(self))
+                context.load_cert_chain(self.cert_file, self.key_file, self.key_password)
             except (OSError, ValueError) as error:
                 raise InvalidArgumentError(
                     _pem_fault(self, contents, "cert_file")
@@ -78,12 +72,6 @@ class TlsOptions:
                     or f"tls: cert_file {self.cert_file}, key_file {self.key_file}: {error}"
                 ) from error
         return context
-
-
-def _password(options: TlsOptions) -> str | None:
-    """Return the key's password itself."""
-    password = options.key_password
-    return password.value if isinstance(password, Hidden) else password
 
 
 def _described(options: TlsOptions, option: str) -> str:

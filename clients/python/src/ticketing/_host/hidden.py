@@ -16,12 +16,6 @@ class Hidden[T]:
     def __init__(self, value: T) -> None:
         self.value: Final = value
 
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Hidden) and self.value == other.value
-
-    def __hash__(self) -> int:
-        return hash(self.value)
-
     def __repr__(self) -> str:
         return "<hidden>"
 
