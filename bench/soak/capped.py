@@ -34,6 +34,7 @@ FILL_S = 180.0 * TIME_SCALE
 """The time limit for one of `MEMORY_ATTACKS`."""
 RECOVERY_S = 90.0 * TIME_SCALE
 """How long the attacker's tickets may keep the table full after the attack."""
+_HIGH_LIMITS = {"max_held_keys": "1000000", "max_waiters": "1000000"}
 _REFUSAL = re.compile(r"limit_reached.*?resource=(\w+)")
 _TROUBLE = re.compile(r".*(MemoryError|memory allocation|\bbug\b).*")
 
@@ -89,6 +90,7 @@ class Trial:
     table: str
     seconds: float
     sets_max_memory: bool = True
+    """False gives a control whose limits ignore the cap."""
 
     def run_all(self, modes: Sequence[str], names: Sequence[str]) -> bool:
         """Print a line for each attack in each mode, and return whether all were withstood."""
@@ -157,7 +159,7 @@ class Trial:
     @contextmanager
     def _serving(self, mode: str) -> Iterator[tuple[list[ServerProcess], str]]:
         """Yield the capped servers, with the leader first, and their URL."""
-        settings = {"max_memory": str(self.cap)} if self.sets_max_memory else {}
+        settings = {"max_memory": str(self.cap)} if self.sets_max_memory else {**_HIGH_LIMITS}
         if mode != "ticketingd":
             settings |= {"engine": self.table, "listen_v3": "127.0.0.1:0"}
         with (

@@ -10,7 +10,7 @@ from ticketing_server.settings.values import MIB
 
 from bench.soak.attackers import ATTACKS, MEMORY_ATTACKS
 from bench.soak.attacks import MODES, judge, keeps_up, serving
-from bench.soak.capped import Trial
+from bench.soak.capped import Failure, Trial
 from bench.soak.raw_client import ConnectionV3, acquire_v3, victim_of
 
 
@@ -43,7 +43,8 @@ def test_every_attack_says_what_it_does() -> None:
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
-def test_a_capped_server_survives_only_with_max_memory() -> None:
+def test_a_capped_server_survives_only_with_limits_that_fit() -> None:
     trial = Trial(256 * MIB, "auto", seconds=0)
     assert trial.run("memory", "wait_for_long_keys").endswith("refused at waiters")
-    assert not replace(trial, sets_max_memory=False).run_all(["memory"], ["wait_for_long_keys"])
+    with pytest.raises(Failure, match="a server broke"):
+        replace(trial, sets_max_memory=False).run("memory", "wait_for_long_keys")
