@@ -52,7 +52,7 @@ def test_inspect_lists_the_holders_as_text_and_json(server: ServerThread) -> Non
         assert found == {"key": "k", "holder_count": 17, "waiter_count": 0, "paused_ms": 0}
         assert (len(others), 0 < first.pop("remaining_ms") <= 30_000) == (15, True)
         assert first == {
-            "token": token,
+            "token": str(token),
             "token_string": str(token),
             "limit": None,
             "shared": True,

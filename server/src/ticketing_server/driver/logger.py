@@ -23,6 +23,8 @@ _HIGHER_RATES = {"holder_disconnected": 20.0}
 """Each `ticketing acquire` ends like a crashed holder, and must not crowd out the real ones."""
 _QUEUE_LINES_MAX = 10_000
 _VALUE_CHARS_MAX = 1_024
+_WIDE_FIELDS = ("token", "client_id")
+"""These numbers have 64 bits. JSON gets them as strings, because many readers would round them."""
 _ESCAPED = re.compile(rb"\\x([0-9a-fA-F]{2})")
 _HIDDEN = re.compile(
     r"[\x00-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\udc80-\udcff]"
@@ -155,7 +157,8 @@ class Logger:
         text = " ".join(_cut(show(word)) for word in text.split())
         if self._json:
             record: dict[str, object] = {"time": when, "level": level, "event": event}
-            record |= {name: _json_value(value) for name, value in fields.items()}
+            for name, value in fields.items():
+                record[name] = str(value) if name in _WIDE_FIELDS else _json_value(value)
             if text:
                 record["text"] = text
             line = json.dumps(record) + "\n"

@@ -79,6 +79,17 @@ def test_nothing_is_logged_if_nobody_waits(program: list[str]) -> None:
         assert whole_log(server, f"client_id={HOLDER}") == []
 
 
+def test_a_json_reader_that_has_only_floats_gets_the_exact_ticket(program: list[str]) -> None:
+    client_id = 2**64 - 3
+    with Server(program, log_slow_holds="1ms", log_format="json") as server:
+        with connect(server, client_id) as holder, connect(server, 8) as waiter:
+            token = holder.hold(b"key")
+            give_up(waiter, b"key", 20)
+        (line,) = whole_log(server, BOTH)
+    fields = json.loads(line, parse_int=float)
+    assert (fields["token"], fields["client_id"]) == (str(token), str(client_id))
+
+
 def test_a_crowd_before_a_semaphore_names_its_oldest_holder(program: list[str]) -> None:
     with Server(program, log_slow_holds="1ms", log_format="json") as server:
         with connect(server, 1, "first") as first, connect(server, 2) as other:

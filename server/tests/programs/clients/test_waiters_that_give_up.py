@@ -80,7 +80,7 @@ def test_a_free_key_is_logged_with_the_set_that_blocks_it(
         lines = whole_log(server)
     assert [line["event"] for line in lines] == ["waiter_blocked", "waiter_gave_up"] * count
     expected = {"waited_for": "account/7", "by": "waiter", "keys": ["account/7", "ledger"]}
-    expected |= {"client_id": 1, "label": "audit", "reason": "timed_out"}
+    expected |= {"client_id": "1", "label": "audit", "reason": "timed_out"}
     assert [{name: line[name] for name in expected} for line in lines[:1]] == [expected] * count
 
 

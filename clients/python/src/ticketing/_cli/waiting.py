@@ -100,7 +100,7 @@ def as_fields(found: Inspection) -> dict[str, object]:
     """Return the fields for `--json`."""
     holders = [
         {
-            "token": one.token,
+            "token": str(one.token),
             "token_string": str(one.token),
             "limit": one.limit,
             "shared": one.shared,
