@@ -1,21 +1,47 @@
-"""Passes a default directory between releases, whose first segments differ in size."""
+"""Passes a default directory between the last release and today's servers."""
 
 from contextlib import closing
 
 import pytest
 import ticketing.sync
 
-from tests.programs.settings.bare_servers import bare
-from tools.builds import released_ticketingd
+from tests.programs.settings.bare_servers import bare, unused_address
+
+pytestmark = pytest.mark.slow
 
 
-@pytest.mark.slow
+def test_a_server_without_systemd_is_upgraded_as_the_manual_says(program, old, tmp_path):
+    address = unused_address()
+
+    def check_files(**settings):
+        with closing(bare(program, tmp_path, listen=address, **settings)) as check:
+            check.arguments = ["--check-files"]
+            check.begin()
+            return check.wait(), check.log
+
+    with (
+        bare(old, tmp_path, listen=address) as server,
+        ticketing.sync.connect(server.url) as holder,
+        holder.acquire("held") as ticket,
+    ):
+        code, said = check_files(secret_file=f"{tmp_path}/mistyped")
+        assert (code, "mistyped" in said) == (2, True), said
+        code, said = check_files()
+        assert (code, "accepts its settings" in said) == (0, True), said
+
+        assert server.terminate() == 0
+        server.program = program
+        server.start()
+        with ticketing.sync.connect(server.url) as other:
+            assert other.try_acquire("held") is None
+            with other.try_acquire("free") as free:
+                assert free.token > ticket.token
+        ticket.extend()
+
+
 @pytest.mark.parametrize("begins_old", [False, True])
-def test_either_release_continues_the_log_of_the_other(program, tmp_path, begins_old):
-    try:
-        old = [str(released_ticketingd.build())]
-    except SystemExit as missing:
-        pytest.skip(str(missing))
+def test_either_release_continues_the_log_of_the_other(program, old, tmp_path, begins_old):
+    """Their first segments differ in size."""
     server = bare(program, tmp_path)
     held: list[str] = []
     tokens = [0]
