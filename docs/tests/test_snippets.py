@@ -20,6 +20,7 @@ from ticketing_server.testing import ServerProcess
 
 from tools.builds.environments import ROOT
 from tools.builds.versions import lacks
+from tools.release.version import current
 from tools.site.markdown import read, repository_files
 from tools.testing.code_blocks import code_blocks
 from tools.trials import quickstart
@@ -65,7 +66,7 @@ def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     (python,) = blocks("server/README.md", "sh")
     (table,) = blocks("server/engine/README.md", "sh")
     # deploy/machines installs the package and the archive, and runs the container.
-    build, _package, command, _container = blocks("docs/install.md", "sh")
+    build, _package, command, _python, _container = blocks("docs/install.md", "sh")
     install = f"{command}/usr/local/bin/ticketing --help\n"
     install += blocks("docs/python-server.md", "sh")[0]
     # A folder of the test stands in for those that only root may write to.
@@ -79,6 +80,16 @@ def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native"
     for start in (python, compiled, daemon):
         assert takes_a_lock(start, clone, environment)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba is not installed")
+def test_the_command_installs_on_the_python_of_its_page(tmp_path: Path) -> None:
+    *_, command, python, _container = blocks("docs/install.md", "sh")
+    script = f"{python}{command}/usr/local/bin/ticketing --version"
+    script = script.replace("/opt/", f"{tmp_path}/opt-").replace("/usr/local/bin", str(tmp_path))
+    assert shell(script, quickstart.fresh_clone(tmp_path)).endswith(f" {current()}\n")
+    assert (tmp_path / "opt-ticketing/bin/python").resolve().parts[-3].startswith("opt-python")
 
 
 @pytest.mark.slow
