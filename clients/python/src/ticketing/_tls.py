@@ -61,6 +61,9 @@ class TlsOptions:
         except (OSError, ValueError) as error:
             text = _pem_fault(self, contents, "ca_file") or f"tls: ca_file {self.ca_file}: {error}"
             raise InvalidArgumentError(text) from error
+        # The strict check refuses an authority from a plain `openssl req -x509`, which the other
+        # clients and the servers accept.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         if self.cert_file is not None:
             try:
