@@ -103,6 +103,24 @@ def test_a_holder_that_is_paused_past_its_lease_cannot_write(
     assert balance(tmp_path) == 80
 
 
+def test_sigterm_stops_the_waiters_and_lets_the_running_jobs_finish(server: ServerThread) -> None:
+    job = "time.sleep(3)"
+    assert recipe("shutdown").count(job) == 1
+    program = "import os\n" + recipe("shutdown").replace(job, "os.read(0, 1)")
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([sys.executable, "-c", program], env=environment(server), **pipes) as it:
+        try:
+            eventually(lambda: server.counters().waiters_attached == 2)
+            it.terminate()
+            eventually(lambda: server.counters().waiters_attached == 0)
+            assert server.counters().tickets == 2
+            printed, warnings = it.communicate(timeout=LONG)
+        finally:
+            it.kill()
+    assert (printed.count(b"finished"), warnings, it.returncode) == (2, b"", 0)
+    assert server.counters().tickets == 0
+
+
 def test_the_next_copy_leads_after_a_crash_and_after_a_stop(
     server: ServerThread, tmp_path: Path
 ) -> None:

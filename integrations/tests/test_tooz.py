@@ -56,6 +56,14 @@ def start() -> Iterator[Start]:
         yield started
 
 
+def test_stop_keeps_the_lock_of_a_running_job(server: ServerThread, start: Start) -> None:
+    stopped = coordination.get_coordinator(server.url, b"member")
+    stopped.start()
+    with pytest.raises(tooz.ToozError, match="was lost"), stopped.get_lock(b"job"):
+        stopped.stop()
+    assert not start(server.url).get_lock(b"job").acquire(blocking=False)
+
+
 @pytest.mark.parametrize("with_locks", [True, False])
 def test_the_test_module_of_tooz_passes(
     server: ServerThread, tmp_path: Path, with_locks: bool

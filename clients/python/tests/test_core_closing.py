@@ -100,16 +100,42 @@ def test_close_waits_at_most_a_second_for_replies() -> None:
             call()
 
 
-def test_close_sends_nothing_if_release_on_close_is_off() -> None:
-    """REQ-SHUT-OPTION: with `release_on_close=False`, closing sends no requests."""
-    rig = Rig(release_on_close=False).ready()
-    ticket, call = rig.hold("h"), rig.acquire("w")
+@pytest.mark.parametrize("option", [None, False])
+def test_close_leaves_held_tickets_to_their_leases(option) -> None:
+    """REQ-SHUT-OPTION REQ-SHUT-LEFT: only the waiting request is ended on the server."""
+    rig = Rig(release_on_close=option).ready()
+    tickets = [rig.hold(key, token=9 - number) for number, key in enumerate("abcde")]
+    call = rig.acquire("w")
     rig.output()
-    assert rig.close().value is None
+    closed = rig.close()
+    assert (rig.names(), call.waiter.kind) == (["cancel"], "closed")
+    rig.reply("cancelled", request_id=7)
+    rig.at(0.999)
+    assert not closed.done
+    rig.at(0.001)
+    assert closed.value is None
+    (warning,) = rig.warnings()
+    assert "5 unreleased tickets ('a', 'b', 'c' and 2 more)" in warning
+    assert "release_on_close" in warning
+    assert rig.release(tickets[0]).kind == "lost"
     assert rig.sent() == []
-    assert call.waiter.kind == "closed"
-    assert rig.release(ticket).kind == "lost"
-    assert rig.sent() == []
+
+
+def test_close_ends_with_the_last_release_of_a_holder() -> None:
+    """REQ-SHUT-OPTION: a caller that gives up just as its ticket arrives counts as a holder."""
+    rig = Rig(release_on_close=None).ready()
+    ticket, call = rig.hold("a", token=7), rig.acquire("b")
+    rig.output()
+    rig.reply("granted", request_id=call.request.id, token=8, waited_ms=0)
+    closed = rig.close()
+    release = rig.release(ticket)
+    call.abandon()
+    assert [fields["token"] for _, fields in rig.sent()] == [7, 8]
+    rig.reply("released", request_id=3)
+    assert (release.kind, closed.done) == ("lost", False)
+    rig.reply("released", request_id=4)
+    assert closed.value is None
+    assert rig.warnings() == []
 
 
 def test_close_offline_reconnects_at_once() -> None:

@@ -123,7 +123,8 @@ def test_a_pickle_of_0_8_0_gives_a_separate_client_each_time(
     data = data.replace(b"I1234567\n", b"I%d\n" % os.getpid())
     first, second = pickle.loads(data), pickle.loads(data)
     fresh = APIS[api].connect(server.url, secret=SECRET, name="pickled", lazy=True)
-    assert settings_of(first) == settings_of(fresh) | {"unused": b"pickled;python/0.8.0"}
+    stored = {"unused": b"pickled;python/0.8.0", "release_on_close": True}
+    assert settings_of(first) == settings_of(fresh) | stored
 
     async def main() -> None:
         try:

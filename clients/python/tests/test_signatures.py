@@ -18,7 +18,8 @@ SHARING = ("limit", "shared")
 
 
 def parameters(function: Callable[..., object]) -> list[inspect.Parameter]:
-    return list(inspect.signature(function).parameters.values())
+    """Return all parameters but `cancel`, which only blocking calls need."""
+    return [it for it in inspect.signature(function).parameters.values() if it.name != "cancel"]
 
 
 @pytest.mark.parametrize("name", METHODS)

@@ -303,6 +303,8 @@ class Run:
     def _open_fields(self, name: str, fields: dict[str, Any]) -> dict[str, Any]:
         api = self._others[name][1] if name in self._others else self._api
         defaults: dict[str, Value] = {"api": api, "secret": SECRET}
+        if not self._case.is_core_form:  # Most cases leave their last tickets to `close`.
+            defaults["release_on_close"] = 1
         if "url" in self._context.variables:
             defaults["url"] = self._context.variables["url"]
         merged = {**defaults, **fields}

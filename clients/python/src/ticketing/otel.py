@@ -8,6 +8,7 @@ program sends its other spans. `ticketing hold` is the current span while the bl
 created inside the block are its children.
 """
 
+import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
@@ -64,6 +65,7 @@ def acquire_sync(
     auto_extend: bool | None = None,
     limit: int | None = None,
     shared: bool = False,
+    cancel: threading.Event | None = None,
 ) -> Iterator[SyncTicketLike]:
     """Like `acquire`, but for a blocking client and a `with` block."""
     options: dict[str, Any] = {
@@ -71,6 +73,8 @@ def acquire_sync(
         "wait_timeout": wait_timeout,
         "auto_extend": auto_extend,
     }
+    if cancel is not None:  # a plain `ClientLike` doesn't accept it
+        options["cancel"] = cancel
     unentered: SyncTicketLike | None = None
     try:
         with _span("acquire", keys, trace.SpanKind.CLIENT) as span:

@@ -64,13 +64,17 @@ class Invariants:
         waiters = sum(waiter.connection.is_served for waiter in self._locks.waiters.values())
         require(waiters == len(pending), "the server's queue differs from the waiting calls")
 
-    def check_closed(self, now_ns: int, *, must_clean_up: bool) -> None:
-        """Check the client once `close` has had its time."""
+    def check_closed(self, now_ns: int, spared: list[Ticket], *, must_clean_up: bool) -> None:
+        """Check the client once `close` has had its time. It must not release `spared`."""
         require(not self._ledger.pending_calls(), "a call outlasts close")
         require(not self._service.connections, "a connection outlasts close")
         if self._faults.has_refused or not must_clean_up:
             return
         left_alone = {int(reference.partition(":")[0]) for reference in self._ledger.references}
+        for ticket in spared:
+            is_kept = ticket.token in self._locks.held or ticket.expires_ns <= now_ns
+            require(is_kept, "close frees a key whose work may be running")
+            left_alone.add(ticket.token)
         for ticket in self._ledger.tickets.values():
             if ticket.state == "lost" and ticket.expires_ns < now_ns:
                 left_alone.add(ticket.token)

@@ -81,11 +81,11 @@ class World:
         driver.sleep(_REST_MS + max(limits_ms, default=0))
         self._program.look_at_tickets()
         self._invariants.check_at_rest(driver.now_ns, is_closed=is_closed)
+        spared = [] if self._releases_on_close else self._ledger.held_tickets()
         self._program.close()
         driver.sleep(_CLOSE_MS)
         # An earlier `close` may have run out of time during a fault.
-        must_clean_up = self._releases_on_close and not is_closed
-        self._invariants.check_closed(driver.now_ns, must_clean_up=must_clean_up)
+        self._invariants.check_closed(driver.now_ns, spared, must_clean_up=not is_closed)
 
     def client(
         self, url: str, reply_timeout: int, release_on_close: int, connect_for: int, start: str

@@ -245,7 +245,7 @@ class LoadVerbs:
         loads: list[Load] = []
         for who, (adapter, api) in self._members().items():
             fields: dict[str, Value] = {"as": CLIENT, "api": api, "secret": SECRET}
-            fields |= {"url": url.encode(), "connect_for_ms": OPEN_MS}
+            fields |= {"url": url.encode(), "connect_for_ms": OPEN_MS, "release_on_close": 1}
             fields["reply_timeout_ms"] = options["reply_ms"]
             opened = adapter.ask("open", fields, 2 * END_SECONDS)
             if opened.status != "ok":
