@@ -154,8 +154,8 @@ impl Driver {
         driver
     }
 
-    /// Creates a driver. For fake tickets there is no runtime, so the driver never connects or
-    /// starts a timer.
+    /// Creates a driver. For fake tickets there is no runtime, so the driver never connects, and
+    /// starts a timer only if `close` has to wait.
     pub(crate) fn new(
         runtime: Option<Handle>,
         core: Core,
@@ -227,6 +227,9 @@ impl Driver {
         } = &mut *inner
         {
             server.answer_all(core, now_ns());
+        }
+        if inner.core.is_closed() && inner.runtime.is_none() {
+            self.continue_close_on_thread(&mut inner, entered_ns); // A fake has no timer until now.
         }
         inner.core.reap();
         let mut after = self.run_effects(&mut inner);

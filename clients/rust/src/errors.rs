@@ -31,6 +31,9 @@ pub enum Kind {
     /// No server could be reached, or none replied in time. The message lists each endpoint and why
     /// it failed.
     Connection,
+    /// A [`Canceller`](crate::blocking::Canceller) ended a blocking acquire. No lock was acquired.
+    /// Other languages report this in their own way.
+    Cancelled,
 }
 
 impl Kind {
@@ -48,6 +51,7 @@ impl Kind {
             Self::Closed => "closed",
             Self::Protocol => "protocol",
             Self::Connection => "connection",
+            Self::Cancelled => "cancelled",
         }
     }
 }

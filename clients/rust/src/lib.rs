@@ -4,6 +4,7 @@
 
 pub mod blocking;
 mod call;
+mod canceller;
 mod client;
 mod clock;
 mod core;

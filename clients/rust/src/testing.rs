@@ -59,7 +59,8 @@ pub fn fake_ticket<K: Into<Vec<u8>>>(
 /// Locks are local to each fake, and acquire calls never wait. A call that would have to wait
 /// fails immediately, with [`Kind::Held`] if the wait timeout is 0 and [`Kind::Timeout`] otherwise.
 /// Tokens start at 1800000000000000001, as large as real ones, and the client's name is `fake`. A
-/// ticket reports the lease that its call asked for, but lasts at least a day.
+/// ticket reports the lease that its call asked for, but lasts at least a day. As with a real client,
+/// `close` waits a second for the release of held tickets, and then warns.
 #[derive(Clone, Debug)]
 pub struct FakeClient {
     client: Client,
@@ -93,7 +94,7 @@ impl FakeClient {
             defaults: AcquireOptions::default(),
             connect_for_ms: 0,
             reply_timeout_ms: 1,
-            release_on_close: true,
+            release_on_close: None,
             observed: false,
         };
         let driver = Driver::new(None, Core::new(settings), Transport::default(), None);

@@ -5,6 +5,7 @@ mod support;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use support::Server;
+use ticketing::blocking::Canceller;
 use ticketing::{Builder, FakeClient, Kind, blocking};
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -56,6 +57,65 @@ fn threads_acquire_a_key_in_turn() {
     client.ping().unwrap();
     client.close();
     assert_eq!(client.ping().unwrap_err().kind(), Kind::Closed);
+}
+
+#[test]
+fn a_waiter_keeps_its_place_until_another_thread_cancels_it() {
+    let server = Server::start();
+    let client = blocking::Client::connect(&server.url).unwrap();
+    let holder = client.acquire("k").wait().unwrap();
+    let stop = Canceller::new();
+    let start = |acquire: blocking::Acquire, waiters| {
+        let acquire = acquire.canceller(&stop).wait_timeout(support::patience());
+        let thread = std::thread::spawn(move || acquire.wait());
+        server.expect_counts(1.0, waiters);
+        thread
+    };
+    let first = start(client.acquire("k"), 1.0);
+    let cancelled = [
+        start(client.acquire("k").shared(true), 2.0),
+        start(client.acquire_set(["k", "other"]), 3.0),
+    ];
+    holder.release().unwrap();
+    let ticket = first.join().unwrap().unwrap();
+    assert!(!stop.is_cancelled());
+    stop.cancel();
+    for thread in cancelled {
+        assert_eq!(thread.join().unwrap().unwrap_err().kind(), Kind::Cancelled);
+    }
+    server.expect_counts(1.0, 0.0);
+    ticket.release().unwrap();
+
+    let block = client.acquire("k").canceller(&stop);
+    let ended: ticketing::Result<()> = block.with_ticket(|_| panic!("the block began"));
+    assert_eq!(ended.unwrap_err().kind(), Kind::Cancelled);
+    assert!(stop.is_cancelled());
+    server.expect_empty();
+}
+
+#[test]
+fn a_cancel_that_crosses_its_grant_leaves_no_ticket() {
+    let server = Server::start();
+    let client = blocking::Client::connect(&server.url).unwrap();
+    let acquire = || {
+        let lease = Duration::from_hours(1);
+        let acquire = client.acquire("k").lease(lease);
+        acquire.wait_timeout(support::patience())
+    };
+    for round in 0..100 {
+        let (holder, stop) = (acquire().wait().unwrap(), Canceller::new());
+        std::thread::scope(|scope| {
+            scope.spawn(|| drop(acquire().canceller(&stop).wait()));
+            client.ping().unwrap();
+            if round % 2 == 0 {
+                drop(holder);
+            } else {
+                holder.release().unwrap();
+            }
+            stop.cancel();
+        });
+    }
+    server.expect_empty();
 }
 
 #[test]

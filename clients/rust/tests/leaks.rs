@@ -38,7 +38,8 @@ fn ten_thousand_tokio_clients(server: &Arc<Server>) {
             let server = server.clone();
             tokio::spawn(async move {
                 for _ in 0..500 {
-                    let client = Client::connect(&server.url).await.expect("a client");
+                    let builder = Client::builder().url(&server.url).release_on_close(true);
+                    let client = builder.connect().await.expect("a client");
                     let ticket = client
                         .try_acquire(format!("k{}", at / 2))
                         .await

@@ -7,7 +7,8 @@ mod support;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use support::watchdog::Watchdog;
 use support::{Server, units};
@@ -139,11 +140,50 @@ fn nothing_is_written_without_a_loss_or_after_a_call_has_reported_it() {
         runtime().block_on(cancelled).unwrap_err();
 
         drop(client.acquire("k").wait().unwrap());
-        let _held_at_close = client.acquire("k").wait().unwrap();
         client.close();
     };
     if !is_child(program) {
         assert_eq!(run_child(NO_SERVER), [""; 0]);
+    }
+}
+
+/// REQ-SHUT-LEFT
+#[test]
+fn a_close_that_leaves_a_ticket_warns_once_even_if_it_is_cancelled() {
+    struct Sending(mpsc::Sender<()>);
+    impl Wake for Sending {
+        fn wake(self: Arc<Self>) {
+            self.0.send(()).unwrap();
+        }
+    }
+    let program = |_: &str| {
+        let client = FakeClient::new().blocking();
+        let _ticket = client.acquire("closed").wait().unwrap();
+        client.close();
+
+        let client = FakeClient::new().client();
+        let runtime = runtime();
+        let ticket = runtime.block_on(client.acquire("cancelled").into_future());
+        let (wake, woken) = mpsc::channel();
+        let waker = Waker::from(Arc::new(Sending(wake)));
+        let mut closing = Box::pin(client.close());
+        assert!(
+            closing
+                .as_mut()
+                .poll(&mut Context::from_waker(&waker))
+                .is_pending()
+        );
+        woken.recv_timeout(support::patience()).unwrap();
+        drop((closing, ticket));
+    };
+    if !is_child(program) {
+        let lines = run_child(NO_SERVER);
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        for (line, key) in lines.iter().zip(["closed", "cancelled"]) {
+            let start =
+                format!("ticketing: the client was closed with 1 unreleased ticket ({key:?})");
+            assert!(line.starts_with(&start), "{line}");
+        }
     }
 }
 
@@ -203,7 +243,8 @@ fn the_reply_reveals_a_loss_while_the_runtime_shuts_down() {
 fn a_close_does_not_hide_that_the_lease_had_ended() {
     let program = |url: &str| {
         runtime().block_on(async {
-            let client = Client::connect(url).await.unwrap();
+            let builder = Client::builder().url(url).release_on_close(true);
+            let client = builder.connect().await.unwrap();
             let ticket = client.acquire("k").lease(units(30)).await.unwrap();
             std::thread::sleep(ticket.remaining() + Duration::from_millis(1));
             client.close().await;

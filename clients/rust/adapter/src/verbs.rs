@@ -384,7 +384,8 @@ impl Verbs {
             Handle::Async(ticket) => tokio::time::timeout(within, ticket.lost()).await.ok(),
             Handle::Blocking(ticket) => ticket.wait_lost(within),
         };
-        lost.map(|_| Answer::ok())
+        lost.filter(|error| error.kind() == Kind::Lost)
+            .map(|_| Answer::ok())
             .ok_or_else(|| Failure::Answer(Answer::err("pending")))
     }
 

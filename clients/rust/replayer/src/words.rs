@@ -61,7 +61,7 @@ pub(crate) fn settings(words: &[&str]) -> Settings {
         defaults: AcquireOptions::default(),
         connect_for_ms: number(connect_for_ms),
         reply_timeout_ms: number(reply_timeout_ms),
-        release_on_close: release_on_close == "1",
+        release_on_close: Some(release_on_close == "1"),
         observed: true,
     }
 }

@@ -75,7 +75,7 @@ impl CallCell {
     }
 }
 
-/// Notifies waiting tasks when a ticket is lost.
+/// Gives one error to all waiting tasks when a ticket is lost, or a canceller is cancelled.
 #[derive(Default)]
 pub(crate) struct LossCell(Mutex<LossState>);
 
@@ -92,6 +92,10 @@ impl LossCell {
         let mut state = lock(&self.0);
         state.loss = Some(loss);
         std::mem::take(&mut state.wakers).into_values()
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        lock(&self.0).loss.is_some()
     }
 
     /// `place` identifies the caller's waker. It is set by the first poll.

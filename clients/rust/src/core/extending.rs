@@ -50,7 +50,7 @@ impl Core {
         self.requests.insert(request)
     }
 
-    fn not_usable(&mut self, key: TicketKey, now_ns: i64) -> Option<Error> {
+    pub(crate) fn not_usable(&mut self, key: TicketKey, now_ns: i64) -> Option<Error> {
         if self.mark_lost_if_expired(key, now_ns) {
             return Some(self.lost_error(key));
         }

@@ -14,6 +14,7 @@
 //! - If the timer is late, call `stalled` first, and let the socket be read before `on_time`.
 //! - Call `abandon` when a call's future is dropped, `drop_ticket` and `loss_at_drop` when a
 //!   `Ticket` is dropped, and `unref_ticket` when the last handle to a ticket is gone.
+//! - Log `take_close_warning` after a `close` call, and when a `Ticket` is dropped.
 //!
 //! # Requests
 //!
@@ -54,6 +55,8 @@
 //! - A ticket waits for at most one extend request at a time, and gets at most one release request.
 //!   Releasing a lost ticket fails, but still sends the request if the server may hold the ticket
 //!   and the client has not shut down.
+//! - Without `release_on_close`, `close` puts the tickets that callers have into `unreleased`, and
+//!   waits for their releases. Each leaves with its release request, or when the client shuts down.
 //! - Dropping a `Ticket` releases it, even if the end of the runtime has shut the client down.
 
 pub(crate) mod arguments;
@@ -96,6 +99,7 @@ use requests::{Request, RequestKey};
 use slab::Slab;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use tickets::{Expired, Held, HeldKeys, TicketKey};
 use tracing::Level;
 use urls::Endpoint;
@@ -121,7 +125,9 @@ pub(crate) struct Settings {
     pub(crate) defaults: AcquireOptions,
     pub(crate) connect_for_ms: u32,
     pub(crate) reply_timeout_ms: u32,
-    pub(crate) release_on_close: bool,
+    /// `close` releases held tickets only if this is `Some(true)`. After the end of the runtime, a
+    /// drop releases its ticket unless this is `Some(false)`.
+    pub(crate) release_on_close: Option<bool>,
     /// Whether an event hook is installed. If not, no events are created.
     pub(crate) observed: bool,
 }
@@ -175,6 +181,11 @@ pub(crate) struct Core {
     opening_until_ns: i64,
     closing: Vec<Call>,
     is_closing: bool,
+    /// The keys of the tickets that `close` has marked as lost and whose work may still be running,
+    /// by acquire id.
+    unreleased: BTreeMap<u64, Arc<[Vec<u8>]>>,
+    /// The warning about the tickets that `close` has left, until the driver takes it.
+    close_warning: Option<String>,
     close_alarm: Alarm,
     close_timer: close_timer::CloseTimer,
     /// Whether the end of the runtime closed the client. Tickets may then be dropped later.
@@ -211,6 +222,8 @@ impl Core {
             opening_until_ns: 0,
             closing: Vec::new(),
             is_closing: false,
+            unreleased: BTreeMap::new(),
+            close_warning: None,
             close_alarm: Alarm::default(),
             close_timer: close_timer::CloseTimer::new(0),
             has_exited: false,

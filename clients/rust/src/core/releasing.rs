@@ -20,7 +20,7 @@ impl Core {
     /// Releases a ticket. Repeated calls get the same result as the first.
     pub(crate) fn release_ticket(&mut self, key: TicketKey, call: Option<Call>, now_ns: i64) {
         let is_lost = self.mark_lost_if_expired(key, now_ns);
-        let is_refused = self.has_ended() || (self.is_closing && !self.settings.release_on_close);
+        let is_refused = self.has_ended();
         let ticket = &mut self.tickets[key];
         let outcome = match (&mut ticket.release, ticket.state) {
             (Release::Pending(calls), _) => {
@@ -59,6 +59,7 @@ impl Core {
         ticket.ref_count += 1; // Held by the request.
         if ticket.state == State::Lost {
             let token = ticket.token;
+            self.unreleased.remove(&ticket.acquire_id);
             if self.expired.take(token).is_some() {
                 self.unref_ticket(key);
             }

@@ -136,8 +136,8 @@ impl Driver {
         }
     }
 
-    /// Gives a client without a runtime a thread, if it has releases to deliver.
-    fn continue_close_on_thread(self: &Arc<Self>, inner: &mut Inner, now_ns: i64) {
+    /// Gives a client without a runtime a thread, if it has releases to deliver or to wait for.
+    pub(super) fn continue_close_on_thread(self: &Arc<Self>, inner: &mut Inner, now_ns: i64) {
         if !inner.core.has_ended() && self.start_thread(inner, now_ns).is_err() {
             inner
                 .core

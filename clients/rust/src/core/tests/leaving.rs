@@ -110,3 +110,41 @@ fn waiting_for_a_semaphore_logs_no_warning() {
     rig.pass(14_000);
     assert_eq!(rig.logs, [""; 0]);
 }
+
+/// REQ-SHUT-EXITONLY
+#[test]
+fn a_drop_after_the_runtime_releases_unless_the_program_has_turned_the_option_off() {
+    for (option, releases) in [(None, true), (Some(true), true), (Some(false), false)] {
+        let (mut rig, grant) = Rig::hold(HOUR_MS);
+        rig.core.settings.release_on_close = option;
+        rig.enter(Core::close_at_exit);
+        assert!(rig.closed && rig.core.take_close_warning().is_none());
+        rig.enter(|core, now| core.drop_ticket(grant.ticket, now));
+        assert_eq!(rig.core.has_pending_cleanup(), releases, "{option:?}");
+    }
+}
+
+/// REQ-SHUT-OPTION REQ-SHUT-IDLE
+#[test]
+fn a_call_that_is_abandoned_during_a_close_releases_its_grant() {
+    let mut rig = Rig::ready();
+    rig.core.settings.release_on_close = None;
+    let (call, request) = rig.start(Command::Acquire {
+        keys: vec!["k".into()],
+        limit: EXCLUSIVE,
+        options: AcquireOptions::default(),
+    });
+    rig.written();
+    rig.reply(
+        "granted",
+        &[("request_id", 1), ("token", 9), ("waited_ms", 0)],
+    );
+    rig.start(Command::Close);
+    assert!(rig.written().is_empty() && !rig.closed);
+    let outcome = rig.outcome(&call);
+    rig.enter(|core, now| core.abandon(request.unwrap(), outcome, now));
+    assert_eq!(rig.written(), ["release request_id=2 token=9 k"]);
+    rig.reply("released", &[("request_id", 2)]);
+    assert!(rig.closed && rig.core.take_close_warning().is_none());
+    rig.expect_nothing_kept();
+}

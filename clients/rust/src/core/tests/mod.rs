@@ -92,7 +92,7 @@ impl Rig {
             defaults: AcquireOptions::default(),
             connect_for_ms: 0,
             reply_timeout_ms: 10_000,
-            release_on_close: true,
+            release_on_close: Some(true),
             observed: true,
         };
         let mut rig = Self {
