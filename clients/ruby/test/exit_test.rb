@@ -144,6 +144,32 @@ module Ticketing
       assert_still_held
     end
 
+    # REQ-SHUT-LEFT
+    def test_close_leaves_the_key_of_a_running_block_even_if_an_exit_follows
+      assert_match(/\Aticketing: the client was closed with 1 unreleased/, run_program("#{WORKER}$stdin.gets; client.close"))
+      assert_still_held
+    end
+
+    def test_close_frees_the_key_of_a_block_that_stops
+      assert_empty run_program(<<~RUBY)
+        begin
+          client.acquire(key, lease: 3600) do |ticket|
+            puts ticket.token
+            $closing = Thread.new { client.close }
+            sleep 0.001 until ticket.lost?
+          end
+        rescue Ticketing::LostError
+          $closing.join
+        end
+      RUBY
+      assert free?
+    end
+
+    def test_an_exit_in_a_block_frees_its_key_before_the_client_is_closed
+      assert_empty run_program('Ticketing.connect(ARGV[0]) { |own| own.acquire(key, lease: 3600) { puts _1.token; exit } }')
+      assert free?
+    end
+
     def test_nothing_is_released_after_a_hand_over
       assert_empty run_program('puts client.acquire(key, lease: 3600).hand_over.to_i')
       assert_still_held

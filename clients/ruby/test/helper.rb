@@ -108,7 +108,7 @@ end
 # Helpers for tests that use real clients.
 module Connecting
   def connect(server = TestServer.shared, **options, &block)
-    Ticketing.connect(server.url, logger: Logger.new(nil), **options, &block)
+    Ticketing.connect(server.url, logger: Logger.new(nil), release_on_close: true, **options, &block)
   end
 
   def expect_empty(server = TestServer.shared)

@@ -16,7 +16,8 @@ module Ticketing
 
     def start(url, client_id: 1, successor: false, **given)
       @now = 1_000 * MS
-      options = Options.new(url, secret: SECRET, client_id:, seed: 'x' * 16, label: 'test é', **given)
+      options = Options.new(url, secret: SECRET, client_id:, seed: 'x' * 16, label: 'test é',
+                                 release_on_close: true, **given)
       @core = Core.new(options.settings(successor:))
       @core.open(nil, @now)
       @effects = []

@@ -63,7 +63,7 @@ module Ticketing
     end
 
     def test_an_option_that_would_be_misread_or_dropped_is_refused
-      [{ auto_extend: 'false' }, { lazy: 'false' }, { release_on_close: 'false' }, { release_on_close: nil },
+      [{ auto_extend: 'false' }, { lazy: 'false' }, { release_on_close: 'false' },
        { wait_timeout: false }, { logger: $stdout }, { on_event: :log }, { connect_for: 5, lazy: true }].each do |options|
         error = assert_raises(InvalidArgumentError, options.inspect) { Options.new('ticketing://a', **options) }
         assert_match(/\A#{options.keys.first} /, error.message)

@@ -195,7 +195,7 @@ module Ticketing
     def serve_during_exit
       @exiting = true
       run_once until @closed || Thread.list.all? { |thread| Threads.io_thread?(thread) || thread == Thread.main }
-      post { |core, now_ns| core.close(nil, now_ns) }
+      post { |core, now_ns| core.close_at_exit(now_ns) }
       run_once until @closed
     end
 

@@ -14,7 +14,7 @@ module Ticketing
     # See {Ticketing.connect} for the options.
     def initialize(url, secret: nil, name: nil, key_prefix: '', lease: nil, wait_timeout: nil, auto_extend: nil,
                    tls: nil, fingerprint: nil, connect_for: 0, reply_timeout: CLIENT_REPLY_TIMEOUT_MS / 1000,
-                   release_on_close: true, on_event: nil, logger: nil, client_id: nil, seed: nil, label: nil,
+                   release_on_close: nil, on_event: nil, logger: nil, client_id: nil, seed: nil, label: nil,
                    lazy: false)
       url ||= Options.variable('TICKETING_URL')
       @endpoints, speaks_tls = Urls.parse(url || "ticketing://127.0.0.1:#{DEFAULT_PORT}")
@@ -32,7 +32,7 @@ module Ticketing
         key_prefix: Arguments.key_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
         connect_for_ns: connect_for_ns(connect_for),
         reply_timeout_ns: timeout_ns(reply_timeout) { Arguments.positive_ms('reply_timeout', reply_timeout) },
-        release_on_close: Arguments.flag('release_on_close', release_on_close), observed: !on_event.nil?
+        release_on_close: Arguments.optional_flag('release_on_close', release_on_close), observed: !on_event.nil?
       }
     end
 
@@ -53,8 +53,8 @@ module Ticketing
       @settings[:key_prefix]
     end
 
-    def release_on_close
-      @settings[:release_on_close]
+    def release_at_exit?
+      @settings[:release_on_close] != false
     end
 
     # Returns a warning if TICKETING_KEY_PREFIX is set, but differs from the client's prefix.

@@ -97,17 +97,13 @@ module Ticketing
       end
     end
 
-    # Returns a flag. Ruby would take any other value, such as the string "false", for true.
-    def flag(name, value)
+    # Returns a flag, or nil for the default. Ruby would take any other value, such as the string
+    # "false", for true.
+    def optional_flag(name, value)
       case value
-      when true, false then value
+      when true, false, nil then value
       else raise InvalidArgumentError, "#{name} must be true or false (got #{shown(value)})"
       end
-    end
-
-    # Like `flag`, but also accepts nil, which stands for the default.
-    def optional_flag(name, value)
-      flag(name, value) unless value.nil?
     end
 
     # Returns nil, or an object that has the method which the client will call.

@@ -5,7 +5,8 @@ module Ticketing
   class Core
     # A timer that limits how long a caller waits for the server to confirm a release.
     ReleaseTimeout = Struct.new(:call, :ticket) { include Alarm }
-    private_constant :ReleaseTimeout
+    NAMED_TICKETS_MAX = 3
+    private_constant :ReleaseTimeout, :NAMED_TICKETS_MAX
 
     # Handles an interrupted call. It queues the removal of any waiter or new ticket, however far
     # the request has progressed. No result is delivered to the caller.
@@ -13,7 +14,7 @@ module Ticketing
       request.call = nil
       ticket = request.ticket
       if ticket && (request.acquire? || request.purpose == :adopting)
-        return unless ticket.held? || ticket.state == :confirming
+        return unless ticket.held? || ticket.state == :confirming || @tickets.unreleased.include?(ticket)
 
         ticket.acquire = nil
         @requests.settle(request)
@@ -39,14 +40,32 @@ module Ticketing
       @close_reason && !@is_closing
     end
 
-    # Returns whether the client has ended, or is closing without releasing its tickets.
-    def refuses_releases?
-      ended? || (@is_closing && !@settings.release_on_close)
+    # Cancels pending acquires, lets the holders release their tickets, and shuts the client down.
+    # Repeated calls wait for the shutdown already in progress.
+    #
+    # Only the program knows when the work under a ticket has ended. Without `release_on_close`, the
+    # client therefore releases only the tickets that no caller has received.
+    def close(call, now_ns)
+      begin_close(call, now_ns) do
+        received = @tickets.in_order.reject(&:acquire)
+        received.each { |ticket| @tickets.unreleased[ticket] = true } unless @settings.release_on_close
+        clean_up(abort_for_close, now_ns)
+      end
     end
 
-    # Cancels pending acquires, releases held tickets and shuts the client down. Repeated calls wait
-    # for the shutdown already in progress.
-    def close(call, now_ns)
+    # Closes the client once all the program's threads have ended, so that no work can be running.
+    # If the program has turned `release_on_close` off, only the queued requests are delivered.
+    def close_at_exit(now_ns)
+      begin_close(nil, now_ns) do
+        left = abort_for_close
+        clean_up(left, now_ns) unless @settings.release_on_close == false
+      end
+    end
+
+    private
+
+    # Yields to end the calls and tickets, unless the client is already closing.
+    def begin_close(call, now_ns)
       return settle_call(call) if ended?
 
       @closing << call
@@ -55,14 +74,12 @@ module Ticketing
       @close_reason = 'the client is closed'
       @is_closing = true
       abandon_opening if @opening
-      abort_for_close(now_ns)
+      yield
       @close_timer = CloseTimer.new(now_ns)
       tick_close(now_ns)
       finish_close_if_drained(now_ns)
       @link.reconnect_now(now_ns) if @is_closing
     end
-
-    private
 
     # Fails a request without waiting for its reply, and undoes any effect it may have had on the
     # server.
@@ -190,20 +207,23 @@ module Ticketing
       end
     end
 
-    # Called when the client closes. Marks all tickets as lost and fails all pending calls. Then
-    # queues a cancel request for each pending acquire and a release request for each ticket, in the
-    # order in which the keys were requested.
-    def abort_for_close(now_ns)
+    # Called when the client closes. Marks all tickets as lost and fails all pending calls. Returns
+    # the tickets and the pending acquires, in the order in which their keys were requested.
+    def abort_for_close
       error = ClosedError.new('the client was closed during the call')
       tickets = @tickets.in_order
       tickets.filter_map(&:acquire).each { |request| @requests.fail(request, error) }
-      releases = @settings.release_on_close
-      @tickets.mark_all_lost(:closed, released_later: releases)
-      to_clean_up = tickets.map { |ticket| [ticket.acquire_id, ticket] } + fail_calls_for_close(error)
-      return unless releases
+      @tickets.mark_all_lost(:closed, released_later: true)
+      left = tickets.map { |ticket| [ticket.acquire_id, ticket] } + fail_calls_for_close(error)
+      left.sort_by(&:first).map(&:last)
+    end
 
-      to_clean_up.sort_by(&:first).each do |_, waiting|
-        waiting.is_a?(HeldTicket) ? @tickets.release(waiting, nil, now_ns) : send_cancel(waiting, now_ns)
+    # Cancels each acquire, and releases each ticket that isn't left to its holder.
+    def clean_up(left, now_ns)
+      left.each do |subject|
+        if subject.is_a?(Request) then send_cancel(subject, now_ns)
+        elsif !@tickets.unreleased.include?(subject) then @tickets.release(subject, nil, now_ns)
+        end
       end
     end
 
@@ -224,11 +244,21 @@ module Ticketing
     end
 
     def finish_close_if_drained(now_ns)
-      finish_close(now_ns) if @is_closing && !@requests.pending_cleanup?
+      finish_close(now_ns) if @is_closing && @tickets.unreleased.empty? && !@requests.pending_cleanup?
     end
 
     def finish_close(now_ns)
+      warn_of_unreleased(@tickets.unreleased.keys) unless @tickets.unreleased.empty?
       shut_down('the client is closed', now_ns)
+    end
+
+    def warn_of_unreleased(tickets)
+      oldest = tickets.min_by(NAMED_TICKETS_MAX, &:acquire_id)
+      names = oldest.map { |ticket| Arguments.quoted(ticket.shown_keys) }.join(', ')
+      names += " and #{tickets.size - oldest.size} more" if tickets.size > oldest.size
+      log(:warn, "the client was closed with #{tickets.size} unreleased #{tickets.one? ? 'ticket' : 'tickets'} " \
+                 "(#{names}), whose keys stay locked until their leases end; release each ticket before you close " \
+                 'the client, or pass release_on_close: true if no work can still be running')
     end
 
     # Shuts the client down permanently. Pending `close` calls succeed, and all other calls fail
@@ -238,6 +268,7 @@ module Ticketing
       error = ClosedError.new(message)
       @tickets.in_order.filter_map(&:acquire).each { |request| @requests.fail(request, error) }
       @tickets.mark_all_lost(reason)
+      @tickets.unreleased.clear
       fail_pending(error, now_ns)
       @link.close
       @deadlines.clear(self)

@@ -88,10 +88,14 @@ module Ticketing
     RELEASABLE = %i[held lost confirming].freeze
     private_constant :EXPIRED_KEPT_NS, :RELEASABLE
 
+    # Has as its keys the tickets that `close` has marked as lost, and whose work may still be running.
+    attr_reader :unreleased
+
     def initialize(core)
       @core = core
       @held = {}
       @expired = {}
+      @unreleased = {}.compare_by_identity
     end
 
     # Whether one ticket has held one of a request's keys ever since the request was made.
@@ -211,7 +215,7 @@ module Ticketing
         ticket.release_waiters << call if call
         @core.link.start(now_ns) # After an auth error, the link may be idle.
       elsif ticket.release then @core.settle_call(call, error: ticket.release_error)
-      elsif is_lost && (ticket.gone_on_server || @core.refuses_releases?)
+      elsif is_lost && (ticket.gone_on_server || @core.ended?)
         @core.settle_call(call, error: ticket.lost_error)
       elsif RELEASABLE.include?(ticket.state)
         ticket.release_waiters << call if call
@@ -364,6 +368,7 @@ module Ticketing
     def send_release(ticket, now_ns)
       if ticket.state == :lost
         @expired.delete(ticket.token)
+        @unreleased.delete(ticket)
         ticket.release_error = ticket.lost_error
       else
         remove(ticket, :releasing)
