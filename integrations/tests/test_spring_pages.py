@@ -325,3 +325,4 @@ def test_virtual_threads_alone_leave_the_key_locked(built, session, tmp_path):
     with stopped_during_a_job(built, tmp_path, properties) as application:
         application.instance.process.wait(PATIENCE_S)
         assert (balance(session), application.holders()) == (100, 1)
+        assert "closed with 1 unreleased ticket" in application.instance.output.read_text()

@@ -35,3 +35,4 @@ def test_each_tick_runs_once(builds: Builds, adapter: str, tmp_path: Path) -> No
     assert re.search(r"report with token \d+", output)
     assert "could not acquire report" in output
     assert "no key prefix" not in output
+    assert "unreleased" not in output

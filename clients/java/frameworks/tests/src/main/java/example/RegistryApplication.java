@@ -8,7 +8,7 @@ import org.springframework.dao.CannotAcquireLockException;
 
 public final class RegistryApplication {
     public static void main(String[] arguments) throws InterruptedException {
-        var client = TicketingClient.builder().releaseOnClose(false).buildLazy();
+        var client = TicketingClient.builder().buildLazy();
         var registry = new TicketingLockRegistry(client, Duration.ofSeconds(2));
         var lock = registry.obtain("report");
         while (true) {

@@ -10,7 +10,7 @@ import net.javacrumbs.shedlock.support.LockException;
 
 public final class ShedLockApplication {
     public static void main(String[] arguments) throws InterruptedException {
-        var client = TicketingClient.builder().releaseOnClose(false).buildLazy();
+        var client = TicketingClient.builder().buildLazy();
         var executor = new DefaultLockingTaskExecutor(new TicketingLockProvider(client));
         Runnable task = () -> Job.run(TicketingLockProvider.currentTicket().token());
         while (true) {

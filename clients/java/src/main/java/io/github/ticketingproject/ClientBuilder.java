@@ -46,7 +46,7 @@ public final class ClientBuilder {
     private byte[] fingerprint;
     private long connectForMs;
     private long replyTimeoutMs = ConstantsGen.CLIENT_REPLY_TIMEOUT_MS;
-    private boolean releaseOnClose = true;
+    private boolean releaseOnClose;
     private Consumer<? super Event> onEvent;
     private Consumer<? super Throwable> onFatalError;
     private Executor executor;
@@ -241,10 +241,10 @@ public final class ClientBuilder {
     }
 
     /**
-     * Sets whether {@link TicketingClient#close()} releases tickets and cancels pending acquires.
-     * Defaults to true.
+     * Sets whether {@link TicketingClient#close()} releases the tickets that are still held.
+     * Defaults to false. Turn it on only if no work can still be running when you close the client.
      *
-     * @param releaseOnClose if false, keys stay locked until their leases expire
+     * @param releaseOnClose if true, closing frees the keys even under running work
      * @return this builder
      */
     public ClientBuilder releaseOnClose(boolean releaseOnClose) {

@@ -211,12 +211,21 @@ final class ConnectedClient implements TicketingClient {
 
     @Override
     public CompletableFuture<Void> closeAsync() {
-        return async(
-                ConnectedTicket::throwIfFailed,
-                (core, call, nowNs) -> {
+        Executor afterLog = task -> driver.callbacks().execute(() -> submitAfterLog(task));
+        return new AsyncCall<>(driver, afterLog, ConnectedTicket::throwIfFailed)
+                .start((core, call, nowNs) -> {
                     core.close(call, nowNs);
                     return null;
                 });
+    }
+
+    private void submitAfterLog(Runnable task) {
+        try {
+            driver.drainLog();
+        } catch (InterruptedException _) {
+            // An interrupt only ends the wait.
+        }
+        executor.execute(task);
     }
 
     private <T> CompletableFuture<T> async(

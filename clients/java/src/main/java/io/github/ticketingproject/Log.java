@@ -50,10 +50,26 @@ final class Log {
             if (logger == null) {
                 logger = System.getLogger("io.github.ticketingproject");
             }
+            if (level.getSeverity() >= Level.WARNING.getSeverity() && isSilencedByExit()) {
+                System.err.println("Ticketing: " + text);
+            }
             logger.log(level, text, cause);
         } catch (Throwable _) {
             // A failing logger must not break the client, and there is nowhere to report the
             // failure.
+        }
+    }
+
+    /** java.util.logging removes its handlers while the program's shutdown hooks still run. */
+    private boolean isSilencedByExit() {
+        if (!"java.logging".equals(logger.getClass().getModule().getName())) {
+            return false;
+        }
+        try {
+            Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+            return false;
+        } catch (IllegalStateException _) {
+            return true; // Only this refusal shows that the program is exiting.
         }
     }
 }

@@ -25,6 +25,7 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.EnumSource;
 
 /** Tests the timed wait for a loss. */
@@ -132,8 +133,10 @@ class AwaitLossTest {
     void aReleaseEndsTheWait(Implementation implementation) throws Exception {
         Ticket ticket = ticket(implementation);
         Waiter waiter = new Waiter(() -> ticket.awaitLoss(FOREVER));
+        Waiter timed = new Waiter(() -> ticket.awaitLoss(Duration.ofDays(1)));
         ticket.release();
         assertEquals(Optional.empty(), await(waiter.outcome));
+        assertEquals(Optional.empty(), await(timed.outcome));
         assertEquals(Optional.empty(), ticket.awaitLoss(FOREVER));
     }
 
@@ -148,6 +151,25 @@ class AwaitLossTest {
         if (implementation == Implementation.REAL) {
             client.adopt(reference, new AcquireOptions()).release();
         }
+    }
+
+    @ParameterizedTest
+    @CsvSource({"REAL, true", "REAL, false", "FAKE, true", "FAKE, false"})
+    void aLoopOfTimedWaitsEndsWithTheTicket(Implementation implementation, boolean isReleased)
+            throws Exception {
+        Ticket ticket = ticket(implementation);
+        assertEquals(Optional.empty(), ticket.awaitLoss(Duration.ZERO));
+        if (isReleased) {
+            ticket.release();
+        } else {
+            ticket.handOver();
+        }
+        assertEquals(Optional.empty(), ticket.awaitLoss(Duration.ofDays(1)));
+        fails(Kind.NOT_HELD, () -> ticket.awaitLoss(Duration.ofDays(1)));
+        fails(Kind.NOT_HELD, () -> ticket.awaitLoss(Duration.ZERO));
+        assertEquals(Optional.empty(), ticket.awaitLoss(FOREVER));
+        Thread.currentThread().interrupt();
+        assertThrows(InterruptedException.class, () -> ticket.awaitLoss(Duration.ZERO));
     }
 
     @ParameterizedTest

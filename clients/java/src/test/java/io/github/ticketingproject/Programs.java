@@ -54,6 +54,7 @@ final class Programs {
                         .url(arguments[1])
                         .connectFor(TestServer.UNIT.multipliedBy(30))
                         .logger(new SilentLogger())
+                        .releaseOnClose(true)
                         .build();
         switch (arguments[0]) {
             case "busy-pool" -> busyPool(client);
@@ -67,6 +68,7 @@ final class Programs {
             }
             case "exit" -> exit(URI.create(arguments[1]).getPort());
             case "exit-hook" -> exitHook(client, arguments[1]);
+            case "close-in-hook" -> closeInHook(arguments[1]);
             case "waits-REAL" -> waits(client.acquire("waits"), client::close);
             case "waits-FAKE", "waits-OWN" -> {
                 FakeTicket fake = new FakeTicket(1, "waits");
@@ -75,6 +77,13 @@ final class Programs {
             }
             default -> throw new IllegalArgumentException(arguments[0]);
         }
+    }
+
+    /** Leaves a ticket to a client with the default logger, which a shutdown hook closes. */
+    private static void closeInHook(String url) throws Exception {
+        TicketingClient client = TicketingClient.builder().url(url).build();
+        client.acquire("close-in-hook").lost(); // Keeps the ticket from the garbage collector.
+        Runtime.getRuntime().addShutdownHook(new Thread(client::close));
     }
 
     /** Prints the bytes that a million timed waits keep, and the outcome of one after a loss. */

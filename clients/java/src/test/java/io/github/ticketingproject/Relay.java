@@ -26,7 +26,7 @@ final class Relay implements AutoCloseable {
 
     /** Returns a builder for a client that connects through this relay and prints no logs. */
     ClientBuilder client() {
-        return TicketingClient.builder().url(url()).logger(new SilentLogger());
+        return TicketingClient.builder().url(url()).logger(new SilentLogger()).releaseOnClose(true);
     }
 
     synchronized void leadTo(int port) {

@@ -70,7 +70,7 @@ class SocketTest {
         AcquireOptions options = new AcquireOptions().withLease(Duration.ofMinutes(10));
         Path path = folder.resolve("s");
         ClientBuilder builder = TicketingClient.builder().url("ticketing+unix://" + path);
-        try (TicketingClient client = builder.logger(log).releaseOnClose(false).buildLazy()) {
+        try (TicketingClient client = builder.logger(log).buildLazy()) {
             List<CompletableFuture<Ticket>> tickets =
                     IntStream.range(0, 4000)
                             .mapToObj(i -> client.acquireAsync("%0128d".formatted(i), options))

@@ -55,8 +55,13 @@ final class TestServer implements AutoCloseable {
     }
 
     /** Returns a builder for a client that connects to this server and prints no logs. */
-    ClientBuilder client() {
+    ClientBuilder defaultClient() {
         return TicketingClient.builder().url(url()).logger(new SilentLogger());
+    }
+
+    /** Like {@link #defaultClient}, for a test that may leave its tickets to {@code close}. */
+    ClientBuilder client() {
+        return defaultClient().releaseOnClose(true);
     }
 
     /** Returns the port on which the server accepts clients. */

@@ -31,7 +31,7 @@ final class Releasing {
         } else if (ticket.release != null && core.requests.has(ticket.release)) {
             addCall(ticket, call);
             core.link.start(nowNs); // After an auth error, the link may be idle.
-        } else if (isLost && (ticket.isGoneOnServer || core.ending.refusesReleases())) {
+        } else if (isLost && (ticket.isGoneOnServer || core.ending.hasEnded())) {
             core.settle(call, null, ticket.lost());
         } else if (ticket.state == State.HANDED_OVER) {
             core.settle(call, null, null);
@@ -50,6 +50,7 @@ final class Releasing {
     private void send(HeldTicket ticket, long nowNs) {
         if (ticket.state == State.LOST) {
             core.tickets.forgetExpired(ticket.token);
+            core.ending.onLostTicketReleased(ticket);
             ticket.releaseFailure = ticket.lost();
         } else {
             core.tickets.remove(ticket, State.RELEASING);

@@ -24,8 +24,8 @@ class ShedLockMinimumHoldTest {
     private static final Duration TEN_MINUTES = Duration.ofMinutes(10);
 
     @AutoClose private final TestServer server = new TestServer("--max-lease", "1h");
-    @AutoClose private final TicketingClient client = server.client().releaseOnClose(false).build();
-    @AutoClose private final TicketingClient other = server.client().releaseOnClose(false).build();
+    @AutoClose private final TicketingClient client = server.defaultClient().build();
+    @AutoClose private final TicketingClient other = server.client().build();
 
     /** Runs in place of a method of the provider's client. */
     private interface Interceptor {
@@ -122,6 +122,38 @@ class ShedLockMinimumHoldTest {
         lock.unlock();
         server.expectWaiters(0);
         assertThat(server.leasesRunOut()).isZero();
+    }
+
+    @Test
+    void aTaskThatEndsWhileItsClientClosesKeepsItsHold() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        client.closeAsync();
+        lock.unlock();
+        client.close();
+        assertThat(other.tryAcquire(KEY)).isEmpty();
+    }
+
+    @Test
+    void aTaskWithoutAHoldFreesItsKeyWhileItsClientCloses() throws Exception {
+        SimpleLock lock = lock(Duration.ZERO);
+        client.closeAsync();
+        lock.unlock();
+        server.expectEmpty();
+    }
+
+    @Test
+    void aCloseThatCancelsTheSuccessorDoesNotEndTheHold() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        interceptors.put(
+                "acquireAsync",
+                call -> {
+                    Object successor = call.call();
+                    client.closeAsync();
+                    return successor;
+                });
+        lock.unlock();
+        client.close();
+        assertThat(other.tryAcquire(KEY)).isEmpty();
     }
 
     @Test

@@ -172,8 +172,9 @@ public class CoroutineClient(
     }
 
     /**
-     * Releases all held tickets and closes the client. Closing completes even if the coroutine is
-     * cancelled.
+     * Closes the client, as [TicketingClient.close] does. That cancels the blocks of [withTicket],
+     * and those that end within a second release their keys. Closing completes even if the
+     * coroutine is cancelled.
      */
     public suspend fun close() {
         withContext(NonCancellable) { java.closeAsync().await() }

@@ -14,7 +14,7 @@ import java.util.concurrent.TimeUnit;
 
 /**
  * Keeps a finished task's key locked for the rest of lockAtLeastFor, and then releases it. In the
- * meantime the ticket is handed over to nobody, so that closing the client can't release it early.
+ * meantime the ticket is handed over to nobody, so that closing the client leaves it alone.
  */
 final class MinimumHold {
     /** How long the lease outlasts the hold, so that the release arrives before it runs out. */
@@ -44,7 +44,7 @@ final class MinimumHold {
      * process then ends, the key stays locked until lockAtMostFor.
      */
     void keep(Ticket ticket) {
-        if (!confirmsWaiters(ticket.key(), 0)) {
+        if (ticket.lostReason().isPresent() || !confirmsWaiters(ticket.key(), 0)) {
             releaseAtEnd(ticket);
             return;
         }
@@ -99,12 +99,20 @@ final class MinimumHold {
     }
 
     private void releaseAtEnd(Ticket ticket) {
-        releaseAfter(left(), ticket.handOver());
+        try {
+            String reference = ticket.handOver();
+            runAfter(left(), () -> release(reference));
+        } catch (TicketingException e) {
+            // If a close has caused the loss, a release now would free the key before its time.
+            runAfter(left(), ticket::releaseAsync);
+            use.end();
+            throw e;
+        }
     }
 
-    private void releaseAfter(Duration delay, String reference) {
+    private static void runAfter(Duration delay, Runnable task) {
         CompletableFuture.delayedExecutor(delay.toNanos(), TimeUnit.NANOSECONDS, Runnable::run)
-                .execute(() -> release(reference));
+                .execute(task);
     }
 
     private void release(String reference) {
@@ -115,7 +123,7 @@ final class MinimumHold {
                         use.end();
                     } else if (error instanceof TicketingException failure
                             && failure.kind() == Kind.CONNECTION) {
-                        releaseAfter(RETRY_DELAY, reference);
+                        runAfter(RETRY_DELAY, () -> release(reference));
                     } else {
                         giveUp(error);
                     }

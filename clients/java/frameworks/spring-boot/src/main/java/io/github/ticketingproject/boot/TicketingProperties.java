@@ -13,7 +13,6 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.Binder;
-import org.springframework.boot.context.properties.bind.DefaultValue;
 import org.springframework.core.env.Environment;
 
 /**
@@ -31,6 +30,7 @@ import org.springframework.core.env.Environment;
  * @param connectFor How long startup waits for a server before it fails. By default, the
  *     application starts without one.
  * @param releaseOnClose Whether shutdown releases the locks of threads that are still working.
+ *     Defaults to false.
  * @param fingerprint Required cluster fingerprint, in hexadecimal.
  * @param tlsAuthority PEM file with the authority that signs the servers' certificates.
  * @param tlsCertificate PEM file with the client certificate.
@@ -48,7 +48,7 @@ public record TicketingProperties(
         Boolean autoExtend,
         Duration replyTimeout,
         Duration connectFor,
-        @DefaultValue("false") Boolean releaseOnClose,
+        Boolean releaseOnClose,
         String fingerprint,
         String tlsAuthority,
         String tlsCertificate,
@@ -79,6 +79,7 @@ public record TicketingProperties(
         Optional.ofNullable(autoExtend).ifPresent(builder::autoExtend);
         Optional.ofNullable(replyTimeout).ifPresent(builder::replyTimeout);
         Optional.ofNullable(connectFor).ifPresent(builder::connectFor);
+        Optional.ofNullable(releaseOnClose).ifPresent(builder::releaseOnClose);
         text("fingerprint", fingerprint)
                 .map(TicketingProperties::fromHex)
                 .ifPresent(builder::fingerprint);
@@ -94,7 +95,7 @@ public record TicketingProperties(
                     "ticketing.tls-key is set, but ticketing.tls-certificate is not");
         }
         certificate.ifPresent(file -> builder.tlsCertificate(file, key.orElse(file)));
-        return builder.releaseOnClose(Boolean.TRUE.equals(releaseOnClose));
+        return builder;
     }
 
     /** Spring reads a bare number as milliseconds, which is rarely what was meant. */

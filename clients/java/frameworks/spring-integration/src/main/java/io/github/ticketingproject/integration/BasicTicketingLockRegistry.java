@@ -17,8 +17,7 @@ public final class BasicTicketingLockRegistry
     /**
      * Creates a registry whose locks have the client's default lease.
      *
-     * @param client the client, which you must close. Build it with {@code releaseOnClose(false)},
-     *     so that closing it doesn't unlock a thread that is still working
+     * @param client the client, which you must close
      */
     public BasicTicketingLockRegistry(TicketingClient client) {
         super(client, new AcquireOptions());

@@ -15,8 +15,7 @@ public final class TicketingLockRegistry extends AbstractTicketingLockRegistry<T
     /**
      * Creates a registry whose locks have the client's default lease.
      *
-     * @param client the client, which you must close. Build it with {@code releaseOnClose(false)},
-     *     so that closing it doesn't unlock a thread that is still working
+     * @param client the client, which you must close
      */
     public TicketingLockRegistry(TicketingClient client) {
         super(client, new AcquireOptions());
