@@ -33,6 +33,13 @@ switch (program)
         await using (await client.AcquireAsync("block"))
             app.Run();
         break;
+    case "waiting-block":
+        await using (await client.AcquireAsync("block"))
+        {
+            await app.StartAsync();
+            await app.WaitForShutdownAsync();
+        }
+        break;
     case "logged-ticket":
         await using (var ticket = await client.AcquireAsync("logged"))
         {

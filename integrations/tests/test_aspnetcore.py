@@ -121,6 +121,7 @@ def test_a_long_request_keeps_its_key_through_a_shutdown(start, tmp_path: Path) 
             assert caller.getresponse().status == 200
         assert app.process.wait(PATIENCE_S) == 0
         assert client.inspect("reports/7").holder_count == 0
+        assert "unreleased" not in app.output.read_text()
 
 
 @pytest.mark.parametrize(("is_deaf", "holders"), [(True, 1), (False, 0)])
@@ -140,6 +141,7 @@ def test_only_running_work_keeps_its_key_after_the_shutdown_timeout(
         assert client.inspect("reports/leader").holder_count == holders
         found = client.inspect("reports/7")
         assert (found.holder_count, found.waiter_count) == (holders, 0)
+        assert ("2 unreleased tickets" in app.output.read_text()) == is_deaf
 
 
 def test_two_instances(builds: Builds, variables: Mapping[str, str], tmp_path: Path) -> None:

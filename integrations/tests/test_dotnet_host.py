@@ -34,6 +34,7 @@ PROJECT = """\
 """
 FIVE = [f"five/{number}" for number in range(5)]
 LOST = "TicketingException: the ticket for"
+UNRELEASED = "unreleased ticket"
 
 type Start = Callable[..., Instance]
 type Revoke = Callable[[str], None]
@@ -116,6 +117,7 @@ def test_a_worker_that_has_handled_a_loss_goes_on(
     app.process.terminate()
     assert app.process.wait(PATIENCE_S) == 0
     assert client.inspect("worker").holder_count == 0
+    assert UNRELEASED not in app.output.read_text()
 
 
 def test_a_block_around_the_application_ends_at_sigterm(
@@ -126,6 +128,17 @@ def test_a_block_around_the_application_ends_at_sigterm(
     app.process.terminate()
     assert app.process.wait(PATIENCE_S) == 0
     assert client.inspect("block").holder_count == 1
+    assert UNRELEASED in app.output.read_text()
+
+
+def test_a_block_that_waits_for_the_shutdown_frees_its_key(
+    start: Start, client: ticketing.sync.Client
+) -> None:
+    app = start("--program=waiting-block")
+    app.wait_for("Application started")
+    app.process.terminate()
+    assert app.process.wait(PATIENCE_S) == 0
+    assert client.inspect("block").holder_count == 0
 
 
 def test_a_block_around_the_application_still_fails_after_a_loss(

@@ -178,7 +178,6 @@ namespace Ticketing.Adapter
                 Fingerprint = fields.ContainsKey("fingerprint") ? fields.Bytes("fingerprint") : null,
                 Defaults = new AcquireOptions { Lease = fields.Duration("lease"), WaitTimeout = fields.Duration("wait") },
                 ConnectFor = fields.Duration("connect_for") ?? TimeSpan.Zero,
-                ReleaseOnClose = fields.Number("release_on_close", 1) == 1,
                 Tls = TlsOf(fields),
                 OnEvent = what =>
                 {
@@ -194,6 +193,8 @@ namespace Ticketing.Adapter
                 },
             };
             options.ReplyTimeout = fields.Duration("reply_timeout") ?? options.ReplyTimeout;
+            if (fields.ContainsKey("release_on_close"))
+                options.ReleaseOnClose = fields.Flag("release_on_close");
             var client = fields.Flag("lazy")
                 ? new TicketingClient(fields.Text("url"), options)
                 : await TicketingClient.ConnectAsync(fields.Text("url"), options, cancellationToken);

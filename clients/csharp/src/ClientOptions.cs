@@ -73,9 +73,10 @@ namespace Ticketing
         /// Default: 10 seconds.</summary>
         public TimeSpan ReplyTimeout { get; set; } = TimeSpan.FromMilliseconds(ConstantsGen.ClientReplyTimeoutMs);
 
-        /// <summary>Whether closing the client releases its tickets and cancels its pending acquires.
-        /// Default: true.</summary>
-        public bool ReleaseOnClose { get; set; } = true;
+        /// <summary>Whether closing the client releases the tickets that are still held. Default: false.</summary>
+        /// <remarks>It frees their keys even under running work, so turn it on only if no work can still be running
+        /// when the client closes.</remarks>
+        public bool ReleaseOnClose { get; set; }
 
         /// <summary>A hook that receives events one at a time, in order, on a dedicated thread.</summary>
         /// <remarks>

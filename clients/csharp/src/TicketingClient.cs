@@ -17,6 +17,10 @@ namespace Ticketing
     /// </remarks>
     public sealed class TicketingClient : ITicketingClient
     {
+        /// <summary>How long a close waits for the logger. The close's own second is over when it warns of unreleased
+        /// tickets, and the program may exit next.</summary>
+        private const int LogDrainMs = 1000;
+
         private readonly ClientDriver driver;
         private readonly Func<HeldTicket?, Ticket> toTicket;
 
@@ -122,21 +126,21 @@ namespace Ticketing
         public Task PingAsync(CancellationToken cancellationToken = default) =>
             driver.CallAsync(new Call(), (core, call, nowNs) => core.Ping(call, nowNs), cancellationToken);
 
-        /// <summary>Closes the client: cancels pending acquires, releases its tickets and
+        /// <summary>Closes the client: cancels pending acquires, marks held tickets as lost and
         /// disconnects.</summary>
         /// <remarks>
         /// This takes no more than about a second, even if no server is reachable, or about five if the
-        /// program keeps being paused. Pending calls fail with <see cref="ErrorKind.Closed"/>, and tickets
-        /// that are still held are lost. It is safe to call this method more than once.
+        /// program keeps being paused. Pending calls fail with <see cref="ErrorKind.Closed"/>. Holders can release
+        /// their tickets in that second. Any other ticket keeps its key until its lease ends, because its work may
+        /// still be running, unless <see cref="ClientOptions.ReleaseOnClose"/> is on. It is safe to call this method
+        /// more than once.
         /// </remarks>
         public async ValueTask DisposeAsync()
         {
             var endsNs = Clock.NowNs() + ConstantsGen.ClientCloseTimeoutMs * Time.NsPerMs;
             await driver.CloseAsync().ConfigureAwait(false);
-            using var over = new CancellationTokenSource();
-            await Task.WhenAny(Task.WhenAll(driver.ShutdownTasks()), Task.Delay(Clock.MsUntil(endsNs), over.Token))
-                .ConfigureAwait(false);
-            over.Cancel();
+            await WaitAsync(driver.Log.DrainedAsync(), LogDrainMs).ConfigureAwait(false);
+            await WaitAsync(Task.WhenAll(driver.ConnectionsEnded()), Clock.MsUntil(endsNs)).ConfigureAwait(false);
         }
 
         /// <summary>Closes the client like <see cref="DisposeAsync"/>, but blocks this thread.</summary>
@@ -144,7 +148,8 @@ namespace Ticketing
         {
             var endsNs = Clock.NowNs() + ConstantsGen.ClientCloseTimeoutMs * Time.NsPerMs;
             driver.CloseAsync().GetAwaiter().GetResult();
-            Task.WaitAll(driver.ShutdownTasks(), Clock.MsUntil(endsNs));
+            driver.Log.DrainedAsync().Wait(LogDrainMs);
+            Task.WaitAll(driver.ConnectionsEnded(), Clock.MsUntil(endsNs));
         }
 
         /// <summary>Acquires keys, with the terms that <paramref name="check"/> makes of the options.</summary>
@@ -162,6 +167,13 @@ namespace Ticketing
             {
                 return Call.FailedAsync<Ticket?>(problem);
             }
+        }
+
+        private static async Task WaitAsync(Task task, int limitMs)
+        {
+            using var over = new CancellationTokenSource();
+            await Task.WhenAny(task, Task.Delay(limitMs, over.Token)).ConfigureAwait(false);
+            over.Cancel();
         }
 
         private static ClientDriver LazyDriver(string? url, ClientOptions options)

@@ -16,7 +16,8 @@ namespace Ticketing.Tests
     public class ApiTests
     {
         private static ITicketingClient Client(bool isFake) =>
-            isFake ? new FakeServer().Client : new TicketingClient(Shared.Url, new ClientOptions { ReplyTimeout = Patience });
+            isFake ? new FakeServer().Client
+                   : new TicketingClient(Shared.Url, new ClientOptions { ReplyTimeout = Patience, ReleaseOnClose = true });
 
         [Theory]
         [InlineData(true)]

@@ -127,7 +127,7 @@ namespace Ticketing.Tests
         [Fact]
         public async Task ACloseThatKeepsTheKeyIsNotThrown()
         {
-            var client = await Shared.ConnectAsync(new ClientOptions { ReleaseOnClose = false });
+            var client = await Shared.ConnectAsync(releaseOnClose: false);
             await using var ticket = await client.AcquireAsync("close/kept", new AcquireOptions { Lease = Patience });
             await client.DisposeAsync();
             await using var other = await Shared.ConnectAsync();
@@ -139,7 +139,7 @@ namespace Ticketing.Tests
         [InlineData(false)]
         public async Task ACloseIsThrownOnceTheKeyIsFree(bool releaseOnClose)
         {
-            var client = await Shared.ConnectAsync(new ClientOptions { ReleaseOnClose = releaseOnClose });
+            var client = await Shared.ConnectAsync(releaseOnClose: releaseOnClose);
             var lease = releaseOnClose ? Patience : 10 * Unit;
             var ticket = await client.AcquireAsync("close/freed", new AcquireOptions { Lease = lease });
             await client.DisposeAsync();

@@ -108,6 +108,7 @@ namespace Ticketing.Tests
             for (var round = 0; round < 100; round++)
             {
                 var client = new FakeServer().Client;
+                client.Driver.Settings.ReleaseOnClose = true; // The close then doesn't wait for the holder.
                 var token = (await client.AcquireAsync("k")).Lost;
                 await client.DisposeAsync();
                 Assert.True(token.IsCancellationRequested);

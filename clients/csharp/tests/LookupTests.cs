@@ -139,7 +139,7 @@ namespace Ticketing.Tests
                 var acquire = client.AcquireAsync("lookup/closed", Patient);
                 await client.DisposeAsync().AsTask().WaitAsync(Patience);
                 Assert.Equal(ErrorKind.Closed, (await Assert.ThrowsAsync<TicketingException>(() => acquire)).Kind);
-                await Task.WhenAll(client.Driver.ShutdownTasks()).WaitAsync(Patience);
+                await Task.WhenAll(client.Driver.ConnectionsEnded()).WaitAsync(Patience);
             }
             finally
             {

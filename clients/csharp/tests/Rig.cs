@@ -28,6 +28,7 @@ namespace Ticketing.Tests
             Label = Label.Explicit("test é"),
             Secret = Secret,
             IsObserved = true,
+            ReleaseOnClose = true,
             ConnectForNs = connectForMs * Ms,
         }, isLazy: false)
         {

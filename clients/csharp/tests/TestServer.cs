@@ -84,9 +84,11 @@ namespace Ticketing.Tests
 
         public void Dispose() => Kill();
 
-        internal Task<TicketingClient> ConnectAsync(ClientOptions? options = null)
+        /// <summary>Connects a client for a test that may leave its tickets to the close.</summary>
+        internal Task<TicketingClient> ConnectAsync(ClientOptions? options = null, bool releaseOnClose = true)
         {
             options ??= new ClientOptions();
+            options.ReleaseOnClose = releaseOnClose;
             options.ConnectFor = Patience;
             options.Log ??= (level, text) => { };
             return TicketingClient.ConnectAsync(Url, options);

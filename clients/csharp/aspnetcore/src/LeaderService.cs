@@ -35,12 +35,12 @@ public abstract class LeaderService(ITicketingClient client, LockKey key, ILogge
     /// <param name="cancellationToken">Cancelled when the ticket is lost or the application stops.</param>
     protected abstract Task LeadAsync(Ticket ticket, CancellationToken cancellationToken);
 
-    /// <summary>Stops the service. If its work has outlasted the host's shutdown, the key stays locked until the lease
+    /// <summary>Stops the service. If its work outlasts the client, the key stays locked until the lease
     /// ends.</summary>
     public override void Dispose()
     {
         // The host disposes of the client next. With ReleaseOnClose, that would release the ticket under the running work.
-        if (stopping.IsCancellationRequested && held is { } ticket && ticket.Remaining > TimeSpan.Zero)
+        if (stopping.IsCancellationRequested && held is { IsReleasedOnClose: true } ticket && ticket.Remaining > TimeSpan.Zero)
             LeaveToExpire(ticket);
         base.Dispose();
     }

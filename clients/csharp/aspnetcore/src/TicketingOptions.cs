@@ -25,7 +25,5 @@ public sealed class TicketingOptions
 
     /// <summary>The client's settings, from the rest of the section, such as <c>Ticketing:Secret</c> and
     /// <c>Ticketing:Defaults:Lease</c>.</summary>
-    /// <remarks><see cref="ClientOptions.ReleaseOnClose"/> is false by default, because the host closes the client
-    /// while work that has outlasted the shutdown may still be running.</remarks>
-    public ClientOptions Client { get; } = new() { ReleaseOnClose = false };
+    public ClientOptions Client { get; } = new();
 }

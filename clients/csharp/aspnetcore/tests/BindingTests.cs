@@ -53,7 +53,7 @@ public class BindingTests
     public void OtherOptionsKeepTheirDefaults(string way)
     {
         var bound = Read(way, new ConfigurationBuilder().AddCommandLine(["Name=web"]).Build());
-        Assert.Equal((new ClientOptions().ReplyTimeout, true), (bound.ReplyTimeout, bound.ReleaseOnClose));
+        Assert.Equal((new ClientOptions().ReplyTimeout, false), (bound.ReplyTimeout, bound.ReleaseOnClose));
     }
 
     private static ClientOptions Read(string way, IConfiguration section)

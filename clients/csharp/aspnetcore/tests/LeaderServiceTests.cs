@@ -98,20 +98,35 @@ public sealed class LeaderServiceTests : IDisposable
     }
 
     // REQ-SHUT-EXITLAST
-    [Fact]
-    public async Task WorkThatOutlastsTheShutdownKeepsItsKey()
+    [Theory]
+    [InlineData("false", "Warning: the client was closed with 1 unreleased ticket")]
+    [InlineData("true", "Warning: The work for leader has not ended")]
+    public async Task WorkThatOutlastsTheShutdownKeepsItsKey(string releaseOnClose, string warning)
     {
         var finished = new TaskCompletionSource();
         work = _ => finished.Task;
         await using var other = await TestServer.Shared.ConnectAsync();
-        var app = await StartAsync(null, $"Url={TestServer.Shared.Url}", "Defaults:Lease=01:00:00", "KeyPrefix=slow/",
-                                   "ReleaseOnClose=true");
+        var app = await StartAsync(null, $"Url={TestServer.Shared.Url}", "Defaults:Lease=01:00:00",
+                                   $"KeyPrefix={releaseOnClose}/", $"ReleaseOnClose={releaseOnClose}");
         await NextTermAsync();
         await app.Host.StopAsync(new CancellationToken(canceled: true)); // As after the host's ShutdownTimeout.
         await app.DisposeAsync();
-        Assert.Null(await other.TryAcquireAsync("slow/leader"));
-        await app.ExpectLogAsync("Warning: The work for leader has not ended");
+        Assert.Null(await other.TryAcquireAsync($"{releaseOnClose}/leader"));
+        await app.ExpectLogAsync(warning);
         finished.SetResult();
+    }
+
+    [Fact]
+    public async Task WorkThatEndsWhileTheClientClosesFreesItsKey()
+    {
+        var finished = new TaskCompletionSource();
+        work = _ => finished.Task;
+        await using var other = await TestServer.Shared.ConnectAsync();
+        var app = await StartAsync(null, $"Url={TestServer.Shared.Url}", "Defaults:Lease=01:00:00", "KeyPrefix=late/");
+        (await NextTermAsync()).Lost.Register(finished.SetResult);
+        await app.Host.StopAsync(new CancellationToken(canceled: true));
+        await app.DisposeAsync();
+        Assert.NotNull(await other.TryAcquireAsync("late/leader"));
     }
 
     [Fact]

@@ -103,9 +103,6 @@ namespace Ticketing.Core
         /// <summary>Whether the client has finished closing.</summary>
         internal bool HasEnded => closeReason != null && !isClosing;
 
-        /// <summary>Whether the client has ended, or is closing without releasing its tickets.</summary>
-        internal bool RefusesReleases => HasEnded || (isClosing && !Settings.ReleaseOnClose);
-
         // Methods called by the driver.
 
         /// <summary>Removes and returns the effects emitted since the previous call.</summary>

@@ -20,7 +20,7 @@ namespace Ticketing.Core
             {
                 core.Settle(call, null, ticket.ReleaseFailure);
             }
-            else if (isLost && (ticket.IsGoneOnServer || core.RefusesReleases))
+            else if (isLost && (ticket.IsGoneOnServer || core.HasEnded))
             {
                 core.Settle(call, null, ticket.Lost());
             }
@@ -46,6 +46,7 @@ namespace Ticketing.Core
             if (ticket.State == TicketState.Lost)
             {
                 expired.Take(ticket.Token, isGoneOnServer: false);
+                core.OnLostTicketReleased(ticket);
                 ticket.ReleaseFailure = ticket.Lost();
             }
             else

@@ -137,8 +137,8 @@ namespace Ticketing.Driver
             return call.Task;
         }
 
-        /// <summary>Returns what a closed client may still be doing: closing sockets, and logging.</summary>
-        internal Task[] ShutdownTasks() => Read(_ => connectionsEnded.Append(Log.DrainedAsync()).ToArray());
+        /// <summary>Returns a task for each socket that a closed client may still be closing.</summary>
+        internal Task[] ConnectionsEnded() => Read(_ => connectionsEnded.ToArray());
 
         // The client's threads.
 
