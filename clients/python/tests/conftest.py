@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import ticketing.sync
 import waiting
 from ticketing._host import log
 from ticketing_server.driver.environment import clean_environment
@@ -34,6 +35,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def _own_log_sink(monkeypatch: pytest.MonkeyPatch) -> None:
     """Restore the client's log after a test that ran the command, which redirects it."""
     monkeypatch.setattr(log, "sink", log.sink)
+
+
+@pytest.fixture
+def close_releases(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Turn `release_on_close` on, for a test that leaves its tickets to `close`."""
+    for api in (ticketing, ticketing.sync):
+        monkeypatch.setitem(api.connect.__kwdefaults__, "release_on_close", True)
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])

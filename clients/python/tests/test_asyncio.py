@@ -185,6 +185,7 @@ def test_events_arrive_in_order_and_a_hooks_exception_is_logged(
     assert_empty(server)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_closed_clients_leak_no_tasks_timers_or_sockets(server: ServerThread) -> None:
     """REQ-SHUT-ENDS: closed clients leak no threads, tasks, timers or sockets."""
 
@@ -213,6 +214,7 @@ def test_closed_clients_leak_no_tasks_timers_or_sockets(server: ServerThread) ->
     assert_empty(server)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_calls_fail_after_close(server: ServerThread) -> None:
     """REQ-SHUT-AFTER: closing a client makes pending and subsequent calls fail."""
 
@@ -238,6 +240,7 @@ def test_calls_fail_after_close(server: ServerThread) -> None:
     assert_empty(server)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_close_fails_waiting_acquires(server: ServerThread) -> None:
     """REQ-SHUT-AFTER: closing a client makes pending and subsequent calls fail."""
 
@@ -316,6 +319,7 @@ def test_ticket_in_use_keeps_its_client(server: ServerThread) -> None:
 
 
 @pytest.mark.skipif(find_spec("uvloop") is None, reason="uvloop is not installed")
+@pytest.mark.usefixtures("close_releases")
 def test_the_client_works_on_uvloop(server: ServerThread) -> None:
     """Under uvloop, the client can make calls, cancel them and close normally."""
     import uvloop

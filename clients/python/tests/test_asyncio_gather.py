@@ -246,6 +246,7 @@ async def fail_another_gather(client: Client) -> None:
         fail_another_gather,
     ],
 )
+@pytest.mark.usefixtures("close_releases")
 def test_work_that_has_begun_keeps_its_key_when_another_acquire_fails(
     server: ServerThread, run: Run, factory: Any, begin_work: Callable[[Client], Awaitable[None]]
 ) -> None:
@@ -264,6 +265,7 @@ def test_work_that_has_begun_keeps_its_key_when_another_acquire_fails(
     run(main)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_failed_gather_that_nobody_awaits_is_still_logged(server: ServerThread, run: Run) -> None:
     async def main() -> None:
         reports = []

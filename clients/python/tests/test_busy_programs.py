@@ -107,6 +107,7 @@ def test_a_client_connects_between_blocking_steps(url: str, run: Callable[..., A
     run(main())
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_close_reconnects_and_releases_between_blocking_steps(
     certificates: Certificates, run: Callable[..., Any], tmp_path: Path
 ) -> None:
@@ -133,6 +134,7 @@ def test_close_reconnects_and_releases_between_blocking_steps(
         run(main(server))
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_try_is_written_and_answered_after_a_blocking_step(
     url: str, run: Callable[..., Any]
 ) -> None:

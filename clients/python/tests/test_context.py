@@ -3,6 +3,7 @@
 import asyncio
 from contextvars import ContextVar
 
+import pytest
 import ticketing
 from ticketing._host import log
 from waiting import LONG
@@ -10,6 +11,7 @@ from waiting import LONG
 REQUEST = ContextVar("request", default="none")
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_lazy_client_reports_in_the_context_of_its_creation(server, monkeypatch):
     seen = []
 

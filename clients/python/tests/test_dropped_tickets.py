@@ -24,6 +24,7 @@ async def notice_drops(client: ticketing.Client) -> None:
 
 
 @pytest.mark.parametrize("call", ["try_acquire", "acquire"])
+@pytest.mark.usefixtures("close_releases")
 def test_work_under_a_dropped_ticket_keeps_its_key(
     server: ServerThread, caplog: pytest.LogCaptureFixture, call: str
 ) -> None:
@@ -45,6 +46,7 @@ async def drop_with_a_task(client: ticketing.Client) -> None:
 
 
 @pytest.mark.parametrize("drop", [drop_at_once, drop_with_a_task])
+@pytest.mark.usefixtures("close_releases")
 def test_async_work_under_a_dropped_ticket_keeps_its_key(
     server: ServerThread,
     caplog: pytest.LogCaptureFixture,
@@ -74,6 +76,7 @@ def test_a_dropped_tickets_lease_runs_out(server: ServerThread) -> None:
             assert ticketing.monotonic() - began > 0.9 * lease
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_dropped_asyncio_client_releases_its_dropped_tickets(
     server: ServerThread, caplog: pytest.LogCaptureFixture
 ) -> None:

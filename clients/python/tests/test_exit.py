@@ -36,7 +36,7 @@ def server() -> Iterator[ServerThread]:
 
 def held(server: ServerThread, *keys: str) -> list[str]:
     """Return those of the keys that are held."""
-    with ticketing.sync.connect(server.url) as client:
+    with ticketing.sync.connect(server.url, release_on_close=True) as client:
         tickets = {key: client.try_acquire(key) for key in keys}
     return [key for key, ticket in tickets.items() if ticket is None]
 

@@ -110,6 +110,7 @@ def test_fake_and_real_clients_reject_the_same_limits(server: ServerThread, kind
     run(main)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_the_smallest_limit_wins_while_its_ticket_lasts(server: ServerThread, kind: str) -> None:
     async def main() -> None:
         async with block(CLIENTS[kind](server.url)) as client:
@@ -138,6 +139,7 @@ def test_the_smallest_limit_wins_while_its_ticket_lasts(server: ServerThread, ki
     run(main)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_ticket_has_the_calls_lease_and_a_large_token(server: ServerThread, kind: str) -> None:
     """A column of 32 bits, or a double, must fail in a program's tests as it would in use."""
 

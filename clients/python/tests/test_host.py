@@ -161,6 +161,7 @@ def test_callers_that_fill_the_default_executor_get_their_tickets(server: Server
     run(main)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_frozen_clock_stops_no_timeout(server: ServerThread) -> None:
     """Tools such as freezegun replace `time.monotonic` in a user's tests."""
     with ThreadPoolExecutor() as pool, ticketing.sync.connect(server.url) as client:

@@ -53,8 +53,8 @@ def test_options_and_errors_are_all_in_the_readme() -> None:
 def test_both_apis_have_the_same_names_and_arguments() -> None:
     """The asyncio and blocking APIs have the same method names and parameters.
 
-    The one exception is `wait_lost`, which takes a timeout only in the blocking API. The asyncio
-    API relies on `asyncio.timeout` instead.
+    Only the blocking API has `cancel`, and a timeout for `wait_lost`. The asyncio API relies on
+    `asyncio.timeout` and the cancellation of tasks instead.
     """
     pairs = [(ticketing.Client, ticketing.sync.Client), (ticketing.Ticket, ticketing.sync.Ticket)]
     for one, other in pairs:
@@ -62,9 +62,10 @@ def test_both_apis_have_the_same_names_and_arguments() -> None:
         assert names == {name for name in dir(other) if not name.startswith("_")}
         for name in names - {"wait_lost"}:
             if callable(getattr(one, name)):
-                assert list(inspect.signature(getattr(one, name)).parameters) == list(
-                    inspect.signature(getattr(other, name)).parameters
-                )
+                blocking = inspect.signature(getattr(other, name)).parameters
+                assert list(inspect.signature(getattr(one, name)).parameters) == [
+                    parameter for parameter in blocking if parameter != "cancel"
+                ]
     assert inspect.signature(ticketing.connect).parameters.keys() == (
         inspect.signature(ticketing.sync.connect).parameters.keys()
     )

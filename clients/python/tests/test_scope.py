@@ -70,6 +70,7 @@ async def rows(locks: Locks) -> AsyncGenerator[int]:
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])
+@pytest.mark.usefixtures("close_releases")
 def test_a_loss_that_cannot_reach_the_block_is_logged(play: Play, is_cancelled: bool) -> None:
     """REQ-SCOPE-UNHEARD REQ-SCOPE-NOMASK: `gather` enters the block in a task of its own."""
 
@@ -94,6 +95,7 @@ def test_a_loss_that_cannot_reach_the_block_is_logged(play: Play, is_cancelled: 
 
 
 @pytest.mark.parametrize("is_closed", [False, True])
+@pytest.mark.usefixtures("close_releases")
 def test_the_cancellation_of_a_generators_consumer_is_explained(
     play: Play, is_closed: bool
 ) -> None:
@@ -118,6 +120,7 @@ def test_the_cancellation_of_a_generators_consumer_is_explained(
     assert "'k'" in warning
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_task_that_gave_its_block_to_another_learns_why_it_is_cancelled(play: Play) -> None:
     """REQ-SCOPE-UNHEARD: the task that leaves the block gets the LostError."""
 
@@ -138,6 +141,7 @@ def test_a_task_that_gave_its_block_to_another_learns_why_it_is_cancelled(play: 
     assert UNEXPLAINED in warning
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_a_block_in_a_context_manager_is_cancelled_and_raises(play: Play) -> None:
     """REQ-SCOPE-CANCELBODY: FastAPI runs a dependency that yields in this way."""
 

@@ -1,6 +1,7 @@
 """Tests what a program's shutdown does to its running jobs and its waiters."""
 
 import asyncio
+import gc
 import signal
 import sys
 import threading
@@ -36,6 +37,14 @@ def test_close_keeps_the_key_of_a_running_job(server, client, caplog):
     assert server.counters().tickets == 1
     (warning,) = caplog.messages
     assert "1 unreleased ticket ('job')" in warning
+
+
+def test_a_collected_client_keeps_the_key_of_a_running_job(server, caplog):
+    ticketing.sync.connect(server.url, lease=3600).acquire("job")
+    gc.collect()
+    eventually(lambda: "1 unreleased ticket ('job')" in caplog.text)
+    assert "dropped without close(); its tickets will expire" in caplog.text
+    assert server.counters().tickets == 1
 
 
 def test_a_job_that_hears_of_the_close_frees_its_key(server, client, caplog):

@@ -43,6 +43,7 @@ def test_acquire_release_extend_and_ping_succeed(server: ServerThread) -> None:
     assert_empty(server)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_entering_a_ticket_that_is_not_held_raises(server: ServerThread) -> None:
     """REQ-SCOPE-REPORT: a `with` block can't be entered unless its ticket is held.
 
@@ -238,6 +239,7 @@ def test_a_hook_that_is_too_slow_loses_events(
     go_on.set()
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_close_fails_waiting_and_later_calls(server: ServerThread) -> None:
     """REQ-SHUT-AFTER: closing a client makes pending and subsequent calls fail."""
     client = ticketing.sync.connect(server.url)
@@ -266,6 +268,7 @@ def test_close_fails_waiting_and_later_calls(server: ServerThread) -> None:
     assert_empty(server)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_closed_clients_leak_no_threads_or_descriptors(server: ServerThread) -> None:
     """REQ-SHUT-ENDS: opening and closing clients leaks no threads or file descriptors."""
 
@@ -296,6 +299,7 @@ def test_an_exit_stack_enters_tickets_too(server: ServerThread) -> None:
         assert_empty(server)
 
 
+@pytest.mark.usefixtures("close_releases")
 def test_garbage_collected_clients_release_their_tickets(
     server: ServerThread, caplog: pytest.LogCaptureFixture
 ) -> None:
