@@ -116,7 +116,8 @@ ticketing::Options Client::options(const Fields &fields)
     options.acquire = acquire_options(fields);
     options.connect_for = duration(fields, "connect_for").value_or(nanoseconds(0));
     options.reply_timeout = duration(fields, "reply_timeout").value_or(std::chrono::seconds(10));
-    options.release_on_close = fields.number("release_on_close", 1) == 1;
+    if (fields.has("release_on_close"))
+        options.release_on_close = fields.number("release_on_close") == 1;
     options.fingerprint = bytes(fields, "fingerprint");
     options.seed = bytes(fields, "seed");
     options.tls_ca = text(fields, "tls_ca");
@@ -155,7 +156,8 @@ void Client::begin_open(const Fields &fields, CallPointer call)
     native.acquire = given->acquire.native();
     native.connect_for_ms = fields.signed_number("connect_for_ms");
     native.reply_timeout_ms = fields.signed_number("reply_timeout_ms", 10000);
-    native.release_on_close = given->release_on_close;
+    if (fields.has("release_on_close"))
+        native.release_on_close = given->release_on_close;
     native.fingerprint = given->fingerprint ? given->fingerprint->data() : nullptr;
     native.seed = given->seed ? given->seed->data() : nullptr;
     native.client_id = given->client_id ? &*given->client_id : nullptr;

@@ -181,14 +181,17 @@ TICKETING_API ticketing_status ticketing_wait_lost(ticketing_ticket *ticket, int
  */
 TICKETING_API ticketing_status ticketing_run(ticketing_client *client, int64_t timeout_ms);
 /**
- * Releases the client's tickets and closes its connection, reconnecting first if necessary. Any
- * pending calls fail. This function returns within about a second, or about five if the program
- * keeps being paused.
+ * Fails pending calls, marks the client's tickets as lost, and closes its connection. This function
+ * returns within about a second, or about five if the program keeps being paused.
+ *
+ * Holders can release or free their tickets in that second, and the client reconnects if necessary.
+ * Any other ticket keeps its key until its lease ends, because its work may still be running, unless
+ * `release_on_close` is on. A grant that you haven't taken from its call is released.
  */
 TICKETING_API void ticketing_close(ticketing_client *client);
 /**
- * Frees the client, closing it first if necessary. It is safe to free its tickets afterwards. Does
- * nothing if `client` is NULL.
+ * Frees the client, closing it first if necessary. It is safe to free its tickets afterwards, but that
+ * no longer releases them. Does nothing if `client` is NULL.
  */
 TICKETING_API void ticketing_client_free(ticketing_client *client);
 /** @} */

@@ -185,8 +185,8 @@ struct Options {
     std::chrono::nanoseconds connect_for{0};
     /** How long a try-acquire, extend, release, adopt, inspect or ping call waits for a reply. */
     std::chrono::nanoseconds reply_timeout{std::chrono::seconds(10)};
-    /** Whether closing the client releases held tickets and cancels pending acquire requests. */
-    bool release_on_close = true;
+    /** Whether closing or destroying the client releases held tickets, even under running work. */
+    bool release_on_close = false;
     /** Pins the client to the cluster with this 32-byte fingerprint. */
     std::optional<std::vector<unsigned char>> fingerprint{};
     /** The path to a PEM file of trusted CA certificates. */

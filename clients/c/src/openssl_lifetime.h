@@ -2,7 +2,7 @@
 #ifndef TICKETING_OPENSSL_LIFETIME_H
 #define TICKETING_OPENSSL_LIFETIME_H
 
-#define TK_OPENSSL_HAS_SHUT_DOWN "OpenSSL has shut down; create a client before your program starts OpenSSL"
+#define TK_OPENSSL_HAS_SHUT_DOWN "OpenSSL has shut down; start it with OPENSSL_INIT_NO_ATEXIT"
 
 /*
  * Starts OpenSSL without its exit handler. Returns false if the program may have started it already,

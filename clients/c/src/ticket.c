@@ -172,6 +172,8 @@ void ticketing_ticket_free(ticketing_ticket *ticket)
     if (is_ours(ticket)) {
         if (ticket->ticket->state == TK_HELD)
             call = release_unattended(client, ticket->ticket, now_ns);
+        else if (tk_is_unreleased(ticket->ticket))
+            tk_release(ticket->ticket, nullptr, now_ns);
         report_unseen_loss(ticket);
         tk_ticket_unref(ticket->ticket);
         tk_drive(client, now_ns);

@@ -50,6 +50,10 @@ target_link_libraries(plugin PRIVATE ticketing)
 add_executable(plugin_host plugin_host.c)
 target_link_libraries(plugin_host PRIVATE ${CMAKE_DL_LIBS})
 
+add_executable(openssl_host openssl_host.c)
+target_link_libraries(openssl_host PRIVATE ${CMAKE_DL_LIBS})
+target_compile_definitions(openssl_host PRIVATE LIBSSL="${OPENSSL_SSL_LIBRARY}")
+
 add_library(pool SHARED pool.c)
 add_executable(exiting_worker exiting_worker.c)
 add_library(worker_plugin MODULE exiting_worker.c)
@@ -66,13 +70,14 @@ file(GENERATE OUTPUT readme_try_acquire.inc CONTENT "${CMAKE_MATCH_1}")
 string(REGEX MATCH thread thread_sanitizer "${TICKETING_SANITIZE}")
 add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.cpp network_test.cpp settings_test.cpp
                            sharing_test.cpp turns_test.cpp examples_test.cpp names_test.cpp resolver.cpp
-                           renewal_test.cpp keeper_test.cpp exit_test.cpp losses_test.cpp)
+                           renewal_test.cpp keeper_test.cpp exit_test.cpp losses_test.cpp closing_test.cpp)
 target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
 target_compile_options(server_test PRIVATE -Wall -Wextra)
-add_dependencies(server_test event_loop plugin plugin_host exiting_worker worker_plugin)
+add_dependencies(server_test event_loop plugin plugin_host openssl_host exiting_worker worker_plugin)
 target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>"
                                                PLUGIN="$<TARGET_FILE:plugin>" PLUGIN_HOST="$<TARGET_FILE:plugin_host>"
+                                               OPENSSL_HOST="$<TARGET_FILE:openssl_host>"
                                                EXITING_WORKER="$<TARGET_FILE:exiting_worker>"
                                                WORKER_PLUGIN="$<TARGET_FILE:worker_plugin>"
                                                IS_SHARED=$<BOOL:${BUILD_SHARED_LIBS}>
@@ -81,7 +86,7 @@ target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_l
 # The C++ tests take most of the build time, and gain nothing from optimisation.
 target_compile_options(server_test PRIVATE -O0)
 foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test
-              renewal_test losses_test)
+              renewal_test losses_test closing_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
 endforeach()
 add_test(NAME slow COMMAND server_test slow)

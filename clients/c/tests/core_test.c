@@ -112,6 +112,13 @@ static void closing_marks_tickets_as_lost()
         CHECK((rig_sent(&rig) != nullptr) == releases);
         for (int ms = 0; ms < 1000; ms += 50)
             rig_advance(&rig, 50);
+        CHECK(tk_list_is_empty(&rig.core->notices) == releases);
+        if (!releases) {
+            struct tk_notice *warning = TK_CONTAINER(rig.core->notices.next, struct tk_notice, node);
+            CHECK(strstr(warning->text, "1 unreleased ticket (\"k\")"));
+            tk_list_remove(&warning->node);
+            tk_notice_free(warning);
+        }
         rig_free(lost);
         rig_free(closing);
         rig_free(granted);

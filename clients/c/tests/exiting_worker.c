@@ -5,6 +5,7 @@
  * The variable WORKER has the lease in milliseconds, and any of these words. Its value is also the key.
  *   openssl     the program starts OpenSSL before it creates the client
  *   library     the pool is in another shared library
+ *   last        the pool is that of openssl_host.c, which joins the worker after OpenSSL has shut down
  *   brief       the work ends before a renewal is due
  *   reconnects  the connection ends during the exit
  *   loses       the worker expects to be told of a loss at once, instead of keeping its lock
@@ -21,6 +22,7 @@
 #include <ticketing.h>
 
 [[gnu::visibility("default")]] void use_a_lock(bool closes);
+[[gnu::visibility("default")]] void join_worker(void *);
 
 /* C++ registers static destructors with these. Under ThreadSanitizer, dlclose() would miss a handler of atexit(). */
 extern void *__dso_handle;
@@ -67,7 +69,7 @@ static void *work(void *)
     return nullptr;
 }
 
-static void join_worker(void *)
+void join_worker(void *)
 {
     sem_post(&is_joining);
     pthread_join(worker, nullptr);
@@ -81,7 +83,7 @@ static void join_worker(void *)
     sem_init(&is_joining, 0, 0);
     if (has_word("library"))
         join_in_library_destructor(join_worker);
-    else
+    else if (!has_word("last"))
         __cxa_atexit(join_worker, nullptr, &__dso_handle);
 }
 

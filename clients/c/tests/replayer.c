@@ -178,7 +178,8 @@ static void drain()
     while (!tk_list_is_empty(&core->notices)) {
         struct tk_notice *notice = TK_CONTAINER(core->notices.next, struct tk_notice, node);
         tk_list_remove(&notice->node);
-        print_event(&notice->event);
+        if (notice->is_event)
+            print_event(&notice->event);
         tk_notice_free(notice);
     }
     follow_link(&scout); /* If both have made attempts, the scout's came first. */

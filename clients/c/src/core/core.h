@@ -48,6 +48,8 @@
  * - It awaits at most one extend, `extending`. Later ones wait in `deferred`.
  * - It gets at most one release request. Releasing a lost ticket fails with TICKETING_LOST, but still
  *   sends the request unless `is_gone_on_server` is set, because the server's lease may not have ended.
+ * - Without `release_on_close`, closing puts the tickets that the program has into `unreleased`, and waits
+ *   for their releases. Each leaves that list with its release request, or when the core shuts down.
  */
 #ifndef TICKETING_CORE_H
 #define TICKETING_CORE_H
@@ -225,6 +227,8 @@ struct tk_ticket {
     bool is_gone_on_server;        /* no release is sent for it; shutting down sets this too */
     bool refusal_logged;           /* a forbidden renewal was logged, so retries stay quiet */
     bool is_freed;                 /* by the program, so no caller learns how its release ends */
+    bool is_uncollected;           /* set by the driver while the program hasn't taken it from its call */
+    struct tk_list unreleased;     /* in the core's `unreleased` */
     bool release_sent, release_completed;
     ticketing_error *release_error;
     struct tk_list release_calls, loss_calls;
@@ -262,6 +266,7 @@ struct tk_core {
     struct tk_call *opening;
     int64_t opening_until_ns;
     struct tk_list closing;
+    struct tk_list unreleased; /* the tickets whose work may still be running, by acquire id; holds references */
     bool is_closing, is_closed;
     char close_reason[200];
     uint64_t failed_rounds; /* since the client was opened */
@@ -386,6 +391,10 @@ void tk_find_expiry_cause(struct tk_ticket *ticket, int64_t now_ns);
 struct tk_cause_text tk_expiry_cause_text(const struct tk_ticket *ticket);
 
 void tk_release(struct tk_ticket *ticket, struct tk_call *call, int64_t now_ns);
+/* Whether a close is waiting for the holder to release this ticket. */
+bool tk_is_unreleased(const struct tk_ticket *ticket);
+/* Takes a ticket out of the core's `unreleased`, if it is there. May free the ticket. */
+void tk_stop_awaiting_release(struct tk_ticket *ticket);
 void tk_on_release_reply(struct tk_request *request, bool released, int64_t now_ns);
 void tk_complete_release(struct tk_request *request, const ticketing_error *error, int64_t now_ns);
 

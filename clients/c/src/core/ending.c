@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 constexpr int64_t OVERRUN_NS = TICKETING_CLIENT_WAIT_OVERRUN_MS * TK_NS_PER_MS;
+constexpr size_t NAMED_TICKETS_MAX = 3;
 
 /*
  * Cancels a call after the caller has stopped waiting for it. If an acquire may have left a waiter or
@@ -184,6 +185,7 @@ struct cleanup {
     uint32_t lease_ms;
     struct tk_keys *keys;     /* set for an acquire */
     struct tk_ticket *ticket; /* set for a ticket */
+    bool is_left_to_holder;
 };
 
 static int by_acquire(const void *one, const void *other)
@@ -202,8 +204,8 @@ static size_t fail_requests(struct tk_core *core, struct cleanup *cleanups, cons
         if (tk_is_cleanup(request))
             continue;
         if (tk_is_acquire(request) && !request->is_settled && !request->is_cancelled && request->send_count > 0)
-            cleanups[count++] =
-                (struct cleanup){request->entry.key, request->lease_ms, tk_keys_ref(request->keys), nullptr};
+            cleanups[count++] = (struct cleanup){
+                .acquire_id = request->entry.key, .lease_ms = request->lease_ms, .keys = tk_keys_ref(request->keys)};
         if (request->ticket && request->ticket->extending == request)
             request->ticket->extending = nullptr;
         tk_settle(core, request, nullptr, error);
@@ -226,8 +228,9 @@ static void fail_confirming(struct tk_core *core, struct tk_ticket **tickets, si
 
 /*
  * Called when the client closes. Marks all tickets as lost and fails all pending calls. Then queues
- * a cancel request for each pending acquire and a release request for each ticket, in the order in
- * which the keys were requested.
+ * a cancel request for each pending acquire and a release request for each ticket that no caller has
+ * received, in the order in which the keys were requested. Only the program knows when the work under
+ * any other ticket has ended, so such a ticket is released only with `release_on_close`.
  */
 static void abort_for_close(struct tk_core *core, int64_t now_ns)
 {
@@ -235,17 +238,22 @@ static void abort_for_close(struct tk_core *core, int64_t now_ns)
     size_t held, count;
     struct tk_ticket **tickets = tk_tickets_in_order(core, &held);
     struct cleanup *cleanups = tk_allocate((core->requests.count + held + 1) * sizeof *cleanups);
-    bool releases = core->settings->release_on_close;
-    for (size_t i = 0; i < held; i++)
-        cleanups[i] = (struct cleanup){tickets[i]->acquire_id, 0, nullptr, tickets[i]};
+    for (size_t i = 0; i < held; i++) {
+        bool is_received = tickets[i]->acquire == nullptr && !tickets[i]->is_uncollected;
+        cleanups[i] = (struct cleanup){.acquire_id = tickets[i]->acquire_id,
+                                       .ticket = tickets[i],
+                                       .is_left_to_holder = is_received && !core->settings->release_on_close};
+    }
     fail_confirming(core, tickets, held, &error);
-    tk_mark_all_lost(core, TICKETING_LOST_CLOSED, releases);
+    tk_mark_all_lost(core, TICKETING_LOST_CLOSED, true);
     count = held + fail_requests(core, cleanups + held, &error);
     qsort(cleanups, count, sizeof *cleanups, by_acquire);
     for (size_t i = 0; i < count; i++) {
-        if (releases && cleanups[i].ticket)
+        if (cleanups[i].is_left_to_holder)
+            tk_list_append(&core->unreleased, &tk_ticket_ref(cleanups[i].ticket)->unreleased);
+        else if (cleanups[i].ticket)
             tk_release(cleanups[i].ticket, nullptr, now_ns);
-        else if (releases)
+        else
             send_cancel(core, cleanups[i].acquire_id, cleanups[i].lease_ms, cleanups[i].keys, now_ns);
         tk_keys_unref(cleanups[i].keys);
     }
@@ -254,8 +262,8 @@ static void abort_for_close(struct tk_core *core, int64_t now_ns)
 }
 
 /*
- * Cancels pending requests, releases held tickets and shuts down. If a shutdown is already in
- * progress, the call waits for it to finish.
+ * Cancels pending requests, lets the holders release their tickets, and shuts down. If a shutdown is
+ * already in progress, the call waits for it to finish.
  */
 void tk_core_close(struct tk_core *core, struct tk_call *call, int64_t now_ns)
 {
@@ -289,12 +297,31 @@ void tk_tick_close(struct tk_core *core, int64_t now_ns)
 
 void tk_finish_close_if_drained(struct tk_core *core, int64_t now_ns)
 {
-    if (core->is_closing && core->pending_cleanups == 0)
+    if (core->is_closing && core->pending_cleanups == 0 && tk_list_is_empty(&core->unreleased))
         tk_finish_close(core, now_ns);
+}
+
+static void warn_of_unreleased(struct tk_core *core)
+{
+    char names[NAMED_TICKETS_MAX * (sizeof(struct tk_quoted) + 2) + 40] = "", text[sizeof names + 300];
+    size_t count = 0, at = 0;
+    for (struct tk_list *node = core->unreleased.next; node != &core->unreleased; node = node->next)
+        if (++count <= NAMED_TICKETS_MAX)
+            at += (size_t)snprintf(names + at, sizeof names - at, "%s%s", count > 1 ? ", " : "",
+                                   tk_quote(TK_CONTAINER(node, struct tk_ticket, unreleased)->keys).text);
+    if (count > NAMED_TICKETS_MAX)
+        snprintf(names + at, sizeof names - at, " and %zu more", count - NAMED_TICKETS_MAX);
+    snprintf(text, sizeof text,
+             "the client was closed with %zu unreleased %s (%s), whose keys stay locked until their leases end; release"
+             " each ticket before you close the client, or turn on release_on_close if no work can still be running",
+             count, count == 1 ? "ticket" : "tickets", names);
+    tk_warn_always(core, text);
 }
 
 void tk_finish_close(struct tk_core *core, int64_t now_ns)
 {
+    if (!tk_list_is_empty(&core->unreleased))
+        warn_of_unreleased(core);
     tk_shut_down(core, "the client is closed", TICKETING_LOST_CLOSED, now_ns);
 }
 
@@ -310,6 +337,11 @@ void tk_shut_down(struct tk_core *core, const char *close_reason, ticketing_lost
     fail_confirming(core, tickets, count, &error);
     tk_tickets_free(tickets, count);
     tk_mark_all_lost(core, reason, false);
+    while (!tk_list_is_empty(&core->unreleased)) {
+        struct tk_ticket *ticket = TK_CONTAINER(core->unreleased.next, struct tk_ticket, unreleased);
+        ticket->is_gone_on_server = true;
+        tk_stop_awaiting_release(ticket);
+    }
     tk_fail_pending(core, &error, now_ns);
     tk_link_close(&core->link);
     tk_alarm_clear(&core->deadlines, &core->close_alarm);

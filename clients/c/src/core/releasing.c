@@ -12,6 +12,16 @@ static void fail_deferred(struct tk_ticket *ticket)
     tk_fail_deferred(ticket, &error);
 }
 
+bool tk_is_unreleased(const struct tk_ticket *ticket) { return !tk_list_is_empty(&ticket->unreleased); }
+
+void tk_stop_awaiting_release(struct tk_ticket *ticket)
+{
+    if (!tk_is_unreleased(ticket))
+        return;
+    tk_list_remove(&ticket->unreleased);
+    tk_ticket_unref(ticket);
+}
+
 static void send_release(struct tk_ticket *ticket, int64_t now_ns)
 {
     struct tk_core *core = ticket->core;
@@ -33,6 +43,7 @@ static void send_release(struct tk_ticket *ticket, int64_t now_ns)
         tk_later(ticket->expires_ns, now_ns + TICKETING_CLIENT_RELEASE_BOUND_MS_MIN * TK_NS_PER_MS);
     request->timeout_at_ns = tk_earlier(request->timeout_at_ns, now_ns + core->settings->reply_timeout_ns);
     ticket->release_sent = true;
+    tk_stop_awaiting_release(ticket);
     tk_alarm_set(&core->deadlines, &request->alarm, TK_OWNER_REQUEST, request->timeout_at_ns);
     tk_issue(core, request, now_ns);
 }

@@ -88,6 +88,7 @@ static struct tk_ticket *add_ticket(struct tk_core *core, uint64_t token, struct
     ticket->failed_rounds_before = core->failed_rounds;
     ticket->extend_ns = TK_NEVER;
     tk_list_init(&ticket->deferred);
+    tk_list_init(&ticket->unreleased);
     tk_list_init(&ticket->release_calls);
     tk_list_init(&ticket->loss_calls);
     tk_table_add(&core->tickets, &ticket->entry);
@@ -109,6 +110,7 @@ struct tk_ticket *tk_ticket_inherit(struct tk_core *core, const struct tk_ticket
     ticket->expires_ns = parents->expires_ns;
     ticket->extend_ns = TK_NEVER;
     tk_list_init(&ticket->deferred);
+    tk_list_init(&ticket->unreleased);
     tk_list_init(&ticket->release_calls);
     tk_list_init(&ticket->loss_calls);
     tk_ticket_schedule_deadline(ticket);
