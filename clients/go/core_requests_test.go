@@ -282,15 +282,3 @@ func TestCloseTimesOutAfterASecond(t *testing.T) {
 		t.Fatalf("got %d shutdowns and deadline %d, want 1 and never", r.closed, r.core.deadlines.nextNs())
 	}
 }
-
-func TestCloseSendsNothingIfReleaseOnCloseIsOff(t *testing.T) {
-	r := readyRig(t, func(s *coreSettings) { s.releaseOnClose = false })
-	ticket := r.hold("h", 60_000, 5)
-	closed := newCall()
-	r.core.close(closed, r.now)
-	r.run()
-	r.expectSent()
-	r.succeeded(closed)
-	r.failedWith(r.release(ticket), ErrLost)
-	r.expectSent()
-}

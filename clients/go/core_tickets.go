@@ -113,6 +113,8 @@ type ticketTable struct {
 	byKey   map[string][]uint64
 	byKeyNs int64
 	expired expiredTickets
+	// unreleased has the tickets that close has marked as lost, and whose work may still be running.
+	unreleased map[*heldTicket]bool
 }
 
 // Ticket creation.
@@ -365,7 +367,7 @@ func (tt *ticketTable) releaseTicket(t *heldTicket, c *call, nowNs int64) {
 		return
 	case t.release != nil:
 		err = t.releaseErr
-	case isLost && (t.isGoneOnServer || tt.core.refusesReleases()):
+	case isLost && (t.isGoneOnServer || tt.core.hasEnded()):
 		err = lostError(t)
 	case t.state == held || t.state == lost || t.state == confirming:
 		if c != nil {
@@ -382,6 +384,7 @@ func (tt *ticketTable) releaseTicket(t *heldTicket, c *call, nowNs int64) {
 func (tt *ticketTable) sendRelease(t *heldTicket, nowNs int64) {
 	if t.state == lost {
 		tt.expired.take(t.token)
+		delete(tt.unreleased, t)
 		t.releaseErr = lostError(t)
 	} else {
 		tt.remove(t, releasing, nil)

@@ -226,10 +226,10 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// dial opens a client that is closed when the test ends.
+// dial opens a client that is closed when the test ends, and then releases its tickets.
 func (s *testServer) dial(options ...Option) *Client {
 	s.t.Helper()
-	c, err := Dial(testContext(s.t), s.url, append([]Option{ConnectFor(patience)}, options...)...)
+	c, err := Dial(testContext(s.t), s.url, append([]Option{ConnectFor(patience), ReleaseOnClose(true)}, options...)...)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -130,7 +130,7 @@ func TestClosedClientsLeakNoGoroutinesOrSockets(t *testing.T) {
 	defer expectNoLeak(t)()
 	runConcurrently(20, func(int) {
 		for range 500 {
-			c, err := Dial(ctx, s.url, ConnectFor(patience))
+			c, err := Dial(ctx, s.url, ConnectFor(patience), ReleaseOnClose(true))
 			if err != nil {
 				t.Error(err)
 				return

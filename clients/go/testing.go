@@ -90,6 +90,9 @@ func (s *fakeServer) answerAll(c *core, nowNs int64) {
 			c.requests.settle(r, outcome{})
 		}
 	}
+	if c.isClosing { // A fake has no timer, and nobody else could get its keys.
+		c.finishClose(nowNs)
+	}
 }
 
 func (s *fakeServer) acquire(c *core, r *request, lastsMs uint32, nowNs int64) {

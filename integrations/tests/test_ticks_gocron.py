@@ -66,7 +66,7 @@ def test_the_pages_application_skips_a_tick_that_it_missed(builds: Builds, tmp_p
 def test_a_job_runs_once_per_tick(builds: Builds, kind: str, tmp_path: Path) -> None:
     program = build(builds, tmp_path / "app", kind, RECORDED_JOB)
     (folder := tmp_path / "trial").mkdir()
-    check_ticks([str(program)], folder, SCHEDULE)
+    assert "unreleased" not in "".join(check_ticks([str(program)], folder, SCHEDULE))
 
 
 @pytest.mark.parametrize("kind", ["locker", "elector"])

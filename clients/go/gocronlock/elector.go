@@ -155,7 +155,8 @@ func (e *Elector) WithTicket(ctx context.Context, body Body) error {
 
 // Close gives up the leadership for good; call it after the scheduler's Shutdown. It cancels the
 // contexts of bodies that are still running, and releases the key once they have returned and the
-// minimum hold is over. ctx limits only how long Close waits for that. The client stays open.
+// minimum hold is over. ctx limits only how long Close waits for that. The client stays open; close
+// it afterwards, or the key stays locked until its lease ends.
 func (e *Elector) Close(ctx context.Context) error {
 	e.users.close(e.resign)
 	e.stop()

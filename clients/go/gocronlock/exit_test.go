@@ -35,12 +35,16 @@ func TestTheExampleReleasesBeforeItExits(t *testing.T) {
 			})
 			expect(t, instance.Process.Signal(syscall.SIGTERM), nil)
 			expect(t, instance.Wait(), nil)
+			if text, _ := os.ReadFile(output.Name()); strings.Contains(string(text), "unreleased") {
+				t.Errorf("the example left a ticket to Close:\n%s", text)
+			}
 
 			client, err := ticketing.NewClient(url)
 			expect(t, err, nil)
 			defer client.Close()
-			_, err = client.TryAcquire(t.Context(), "invoices")
+			ticket, err := client.TryAcquire(t.Context(), "invoices")
 			expect(t, err, nil)
+			discard(ticket)
 		})
 	}
 }
