@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+import ticketing.sync
 from builds import Builds
 from node_apps import SCHEDULE, allow_overlaps, follow, install_client, read_scaled
 from pair import PATIENCE_S, Instance, toolchain
@@ -48,6 +49,12 @@ export async function buildReport(ticket) {{
   await sleep({SCHEDULE.period_s * 1000 + 1000}); // Past the next tick.
   console.log("job ended");
 }}
+"""
+HUNG_JOB = """\
+export function buildReport(ticket) {
+  ticket.signal.addEventListener("abort", () => console.log("job aborted"));
+  return new Promise(() => {});
+}
 """
 
 
@@ -101,6 +108,20 @@ def test_a_long_job_is_told_to_stop_and_runs_alone_until_it_does(project: Path) 
     with ServerProcess() as server, running("node main.mjs", project, server.url) as app:
         steps = re.findall(r"job (\w+ed)", app.wait_for("job ended(?s:.*)TimeoutError"))
     assert steps[:3] == ["started", "aborted", "ended"]
+
+
+@pytest.mark.parametrize("page", ["nestjs", "node-cron"])
+@pytest.mark.parametrize("is_hung", [False, True])
+def test_a_shutdown_leaves_only_a_hung_jobs_key(project: Path, is_hung: bool) -> None:
+    if is_hung:
+        (project / "reports.mjs").write_text(HUNG_JOB)
+    with ServerProcess() as server, ticketing.sync.connect(server.url) as client:
+        with running("node main.mjs", project, server.url) as app:
+            app.wait_for("job aborted" if is_hung else "building the report")
+            app.process.terminate()
+            app.process.wait(PATIENCE_S)
+        assert client.inspect("shop/report").holder_count == int(is_hung)
+    assert ("1 unreleased ticket" in app.output.read_text()) == is_hung
 
 
 @pytest.mark.parametrize("page", ["node-cron"])

@@ -35,7 +35,12 @@ async function withClient(
   body: (client: Client) => Promise<void>,
   options: object = {},
 ): Promise<void> {
-  const client = await connect({ url: server.url, logger: QUIET, ...options });
+  const client = await connect({
+    url: server.url,
+    logger: QUIET,
+    releaseOnClose: true,
+    ...options,
+  });
   try {
     await body(client);
   } finally {
@@ -163,7 +168,7 @@ test("on a held key, a wait times out and a try fails at once", async () => {
 
 test("a lease longer than the maximum timer delay doesn't expire early", async () => {
   await using long = await Server.start(["--max-lease", "720h"]);
-  await using client = await connect({ url: long.url });
+  await using client = await connect({ url: long.url, releaseOnClose: true });
   const leaseMs = 2 ** 31 + 1000;
   const ticket = await client.acquire("a", { leaseMs });
   await sleep(UNIT_MS / 2);
@@ -432,9 +437,9 @@ test("a logger that throws doesn't hide a loss", async () => {
   assert.match((await warned).message, /of the logger/);
 });
 
-test("REQ-SHUT-ORDER REQ-SHUT-BOUND: close fails waiting calls and releases held tickets", async () => {
-  await using client = await connect(server.url);
-  const ticket = await client.acquire("a");
+test("REQ-SHUT-ORDER REQ-SHUT-BOUND: close fails waiting calls and can release held tickets", async () => {
+  await using client = await connect(server.url, { releaseOnClose: true });
+  const ticket = await client.acquire("a", { leaseMs: 2 * LONG_MS });
   const waiting = assert.rejects(client.acquire("a"), ClosedError);
   await server.until(({ waiters }) => waiters === 1);
   await client.close();

@@ -330,13 +330,6 @@ test("REQ-SHUT-BOUND REQ-SHUT-OPTION REQ-SHUT-OFFLINE REQ-SHUT-AFTER: close is b
   assert.equal(closed.value, undefined);
   assert.throws(() => slow.ping(), /closed/);
 
-  const keeping = new Rig({ releaseOnClose: false }).ready();
-  const ticket = keeping.hold("a");
-  assert.equal(keeping.close().value, undefined);
-  assert.deepEqual(keeping.sent(), []);
-  assert.equal(keeping.release(ticket).kind, "lost");
-  assert.deepEqual(keeping.sent(), []);
-
   const away = new Rig().ready();
   away.hold("a");
   away.disconnect();

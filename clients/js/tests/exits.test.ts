@@ -39,6 +39,7 @@ interface Ending {
   /** Whether the first release is a lone call, which gets a write of its own. */
   readonly isFirstAlone: boolean;
   readonly endsWith?: number;
+  readonly releaseOnClose?: boolean;
   readonly skipInDeno?: string;
 }
 
@@ -64,9 +65,10 @@ const ENDINGS: Record<string, Ending> = {
       process.exit();`,
     isFirstAlone: true,
   },
-  "process.exit() after a close": {
+  "process.exit() after a close with releaseOnClose": {
     source: `${HOLD} ${onSigterm("client.close(); process.exit();")}`,
     isFirstAlone: false,
+    releaseOnClose: true,
   },
   "the program's exit listener": {
     source: `${HOLD} process.on("exit", () => { ${RELEASE} }); ${onSigterm("process.exit();")}`,
@@ -98,10 +100,10 @@ let programs = 0;
 async function heldAfter(
   server: Server,
   runtime: Runtime,
-  { source, endsWith }: Pick<Ending, "source" | "endsWith">,
+  { source, endsWith, releaseOnClose }: Pick<Ending, "source" | "endsWith" | "releaseOnClose">,
 ): Promise<string[]> {
   const tls = server === secure ? { tls: { caFile: file("ca.pem") } } : {};
-  const client = { keyPrefix: `${programs++}/`, leaseMs: 3_600_000, ...tls };
+  const client = { keyPrefix: `${programs++}/`, leaseMs: 3_600_000, releaseOnClose, ...tls };
   const code = `const keys = ${JSON.stringify(KEYS)}; ${source}`;
   await run(server.url, code, { runtime, client, endsWith });
   await server.until(({ connections }) => connections === 0);
@@ -138,7 +140,7 @@ for (const { runtime, skip } of runtimes()) {
     });
 
     for (const [name, work] of Object.entries({
-      tickets: `${HOLD} const stopWork = () => {};`,
+      tickets: `${HOLD} const stopWork = () => Promise.all(tickets.map((one) => one.release()));`,
       blocks: `${BLOCKS} const stopWork = () => (stop.abort(), Promise.allSettled(blocks));`,
     })) {
       test(`the README's SIGTERM handler frees three ${name}, in ${where}`, { skip }, async () => {

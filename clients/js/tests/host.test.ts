@@ -143,7 +143,7 @@ test("REQ-STOP-CLEAN: a lone call that is aborted at once leaves nothing behind"
 });
 
 test("close releases a ticket only after its holder has heard of the loss", async (t) => {
-  const client = await connect(server.url);
+  const client = await connect(server.url, { releaseOnClose: true });
   const { signal } = await client.acquire("heard", HOUR);
   const writes = writesIn(t);
   const writesBefore = once(signal, "abort").then(() => writes.length);

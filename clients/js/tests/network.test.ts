@@ -133,11 +133,13 @@ test("garbage-collected tickets and clients cause a warning", async () => {
   const printed = await run(server.url, code, { flags: ["--expose-gc"] });
   const lines = printed
     .replace(/in [\d.]+ s/, "in N s")
+    .replace(/, whose keys .*/, "")
     .trim()
     .split("\n");
   assert.deepEqual(lines.sort(), [
-    "a client was dropped without close(); its tickets are released",
+    "a client was dropped without close(); its tickets will expire",
     "still held",
+    "the client was closed with 1 unreleased ticket ('dropped')",
     "the ticket for 'dropped' was dropped without release: its lease ends in N s. " +
       "Keep the ticket for as long as you need the lock, or use withTicket",
   ]);
@@ -145,7 +147,7 @@ test("garbage-collected tickets and clients cause a warning", async () => {
 
 test("a call keeps the process alive while there is no server, too", async () => {
   await using server = await Server.restartable();
-  await using client = await connect(server.url);
+  await using client = await connect(server.url, { releaseOnClose: true });
   await client.acquire("b");
   const waiting = run(server.url, "const t = await client.acquire('b'); console.log(t.key)");
   await server.until(({ waiters }) => waiters === 1);

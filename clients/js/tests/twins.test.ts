@@ -16,7 +16,7 @@ const server = await Server.start();
 after(() => server[Symbol.asyncDispose]());
 
 const MAKERS: Record<string, () => Promise<ClientLike & Inspector>> = {
-  real: () => connect(server.url, { logger: QUIET, name: "fake" }),
+  real: () => connect(server.url, { logger: QUIET, name: "fake", releaseOnClose: true }),
   fake: async () => new FakeClient(),
 };
 

@@ -10,7 +10,7 @@ import {
   OP_RELEASE,
 } from "../wire/constants_gen.js";
 import { releaseFrame } from "../wire/frames.js";
-import { shown, type WireKey } from "./arguments.js";
+import { shown, shownKey, type WireKey } from "./arguments.js";
 import { type Deadlines, NEVER } from "./deadlines.js";
 import type { Effects, Waiter } from "./effects.js";
 import { expiryCause, LATE_GRANT } from "./expiry_cause.js";
@@ -105,7 +105,10 @@ export function lostError(ticket: HeldTicket, nowMs?: number): LostError {
 
 /** Formats the keys of a ticket or an acquire request for use in a message. */
 export function nameOf(subject: HeldTicket | Request): string {
-  return subject.shownKeys.map(shown).join(", ");
+  // A message shows only the first ten elements of an array, which many keys have in common.
+  const asText = (key: Key) =>
+    typeof key === "string" ? key : shownKey(Buffer.from(key).toString("latin1"));
+  return subject.shownKeys.map(asText).map(shown).join(", ");
 }
 
 /** Tracks a client's tickets by token. */
@@ -116,6 +119,8 @@ export class TicketTable {
   #byKey = new Map<WireKey, bigint[]>();
   #byKeyMs = Number.NEGATIVE_INFINITY;
   readonly extending: Extending;
+  /** Tickets that `close` has marked as lost, and whose work may still be running. */
+  readonly unreleased = new Set<HeldTicket>();
   /**
    * Tickets that have expired according to the client's clock. They are tracked because the server
    * may still send a "dropped" frame for them.
@@ -315,6 +320,7 @@ export class TicketTable {
   #sendRelease(ticket: HeldTicket, nowMs: number): void {
     if (ticket.state === "lost") {
       this.#expired.delete(ticket.token);
+      this.unreleased.delete(ticket);
       ticket.releaseError = lostError(ticket);
     } else {
       this.remove(ticket, "releasing");
@@ -383,9 +389,13 @@ export class TicketTable {
    * client can still send release requests for them afterwards.
    */
   markAllLost(reason: LostReason, { releasedLater = false } = {}): void {
-    for (const expired of releasedLater ? [] : this.#expired.values()) {
-      const ticket = expired.deref();
-      if (ticket !== undefined) ticket.isGoneOnServer = true;
+    if (!releasedLater) {
+      for (const expired of this.#expired.values()) {
+        const ticket = expired.deref();
+        if (ticket !== undefined) ticket.isGoneOnServer = true;
+      }
+      for (const ticket of this.unreleased) ticket.isGoneOnServer = true;
+      this.unreleased.clear();
     }
     for (const ticket of [...this.held.values()]) {
       ticket.isGoneOnServer = !releasedLater;
