@@ -88,7 +88,8 @@ TEST(closing_releases_while_the_thread_is_in_a_look_up)
 {
     NewThreads threads;
     addresses = {"127.0.0.1"};
-    std::optional<Client> client(std::in_place, "ticketing://nodes.test:" + shared().port());
+    std::optional<Client> client(std::in_place, "ticketing://nodes.test:" + shared().port(),
+                                 shared().patient_options());
     std::optional<Ticket> ticket = client->acquire("k", renewed_lease(1h));
     static std::optional<StuckLookUp> look_up; // It must outlive the thread, which nobody joins.
     look_up.emplace(*client);
