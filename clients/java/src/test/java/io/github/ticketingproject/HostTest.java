@@ -185,7 +185,7 @@ class HostTest {
     @Tag("slow")
     void aShutdownHookKeepsItsTicket() throws Exception {
         String printed = Programs.run("exit-hook", TestServer.shared().url());
-        assertEquals("held true, held false", String.join(", ", printed.lines().toList()));
+        assertEquals("held 1, held 0", String.join(", ", printed.lines().toList()));
     }
 
     /** REQ-SHUT-EXIT REQ-SHUT-EXITONLY */

@@ -196,9 +196,9 @@ final class Programs {
                             "the client's hook has ended",
                             () -> clients.getState() == Thread.State.TERMINATED);
                     try (TicketingClient other = TicketingClient.builder().url(url).build()) {
-                        System.out.println("held " + other.tryAcquire(ticket.key()).isEmpty());
+                        System.out.println("held " + other.inspect(ticket.key()).holderCount());
                         ticket.release();
-                        System.out.println("held " + other.tryAcquire(ticket.key()).isEmpty());
+                        System.out.println("held " + other.inspect(ticket.key()).holderCount());
                     }
                     return null;
                 };
