@@ -202,6 +202,36 @@ def test_an_exit_releases_a_dropped_ticket(program: str) -> None:
         assert held(server, "dropped") == []
 
 
+@pytest.mark.parametrize(
+    "program",
+    [
+        """
+        def main():
+            client = connect(lease=3600)
+            tickets = [client.acquire(key) for key in "ab"]
+            tickets.append(connect(release_on_close=False).acquire("option off", lease=3600))
+        main()
+        """,
+        """
+        import asyncio, ticketing
+        async def main():
+            client = await ticketing.connect(lease=3600)
+            other = await ticketing.connect(lease=3600, release_on_close=False)
+            tickets = [await client.acquire(key) for key in "ab"]
+            tickets.append(await other.acquire("option off"))
+        asyncio.run(main())
+        """,
+    ],
+    ids=["blocking", "asyncio"],
+)
+def test_an_exit_releases_the_tickets_of_a_client_that_main_has_dropped(
+    server: ServerThread, program: str
+) -> None:
+    """REQ-SHUT-EXIT: the collected client is already closing when the exit begins."""
+    run_program(program, server.url, prelude=PRELUDE)
+    assert held(server, "a", "b", "option off") == ["option off"]
+
+
 WORKERS = {
     "sync": """
         def work(key):
