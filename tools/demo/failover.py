@@ -84,11 +84,10 @@ async def customer(name: str, url: str, queue: Queue) -> None:
     async with ticketing.connect(url, secret=SECRET, name=name, connect_for=30) as client:
         while True:
             queue.joined(name)
-            ticket = await client.acquire(KEY, lease=30)
-            queue.took(name, ticket.token)
-            await asyncio.sleep(HOLD_S)
-            queue.gave_back()
-            await ticket.release()
+            async with client.acquire(KEY, lease=30) as ticket:
+                queue.took(name, ticket.token)
+                await asyncio.sleep(HOLD_S)
+                queue.gave_back()
 
 
 class Keeper:
