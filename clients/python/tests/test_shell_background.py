@@ -108,6 +108,26 @@ def test_a_daemon_below_su_releases_at_once(server: ServerThread) -> None:
         assert is_alive(daemon)
 
 
+@pytest.mark.parametrize("is_daemon", [False, True])
+def test_the_monitor_of_sudo_may_outlive_it(
+    server: ServerThread, tmp_path: Path, is_daemon: bool
+) -> None:
+    """The real monitor does so only for a moment. `setsid sudo` also leads a session."""
+    (tmp_path / "sudo").symlink_to("/bin/sh")
+    os.mkfifo(tmp_path / "began")
+    start = f"{STEP} &" if is_daemon else f"(timeout 600 {STEP} &);"
+    (tmp_path / "monitor").write_text(f"{start} : >began; read end <&3")
+    script = f"cd '{tmp_path}'; exec 3<&0; setsid ./sudo monitor 2>/dev/null & : <began"
+    with running(server.url, "k", script=script) as run:
+        step = int(run.read_line())
+        if is_daemon:
+            assert run.process.wait(LONG) == 0
+        else:
+            wait_for_notice(run)
+        assert (server.counters().tickets, is_alive(step)) == (0 if is_daemon else 1, True)
+        assert run.end() == (0, "")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("code", [0, 3])
 def test_a_sighup_that_the_command_outlives_is_forgotten(server: ServerThread, code: int) -> None:

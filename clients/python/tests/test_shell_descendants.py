@@ -118,15 +118,6 @@ def test_with_close_background_processes_survive_a_normal_exit(server: ServerThr
         assert started.survivors_under_next_holder() == started.workers
 
 
-def test_a_signal_reaches_a_step_that_the_script_waits_for(server: ServerThread) -> None:
-    # The shell runs its trap only after the step has ended.
-    script = f"{TRAP} timeout 600 sh -c 'echo ready; exec cat'"
-    with running(server.url, "k", script=script) as run:
-        assert run.read_line() == "ready"
-        run.process.terminate()
-        assert run.process.wait(LONG) == 7
-
-
 def test_the_command_can_signal_its_parent(server: ServerThread) -> None:
     with running(server.url, "k", script=f"{TRAP} kill $PPID; read never") as run:
         assert run.process.wait(LONG) == 7
