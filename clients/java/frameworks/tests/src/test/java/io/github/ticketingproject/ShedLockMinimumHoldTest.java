@@ -12,6 +12,8 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import org.junit.jupiter.api.AutoClose;
@@ -33,6 +35,7 @@ class ShedLockMinimumHoldTest {
     }
 
     private final Map<String, Interceptor> interceptors = new HashMap<>();
+    private TicketingLockProvider provider;
     private long tasksToken;
 
     ShedLockMinimumHoldTest() throws Exception {}
@@ -45,9 +48,9 @@ class ShedLockMinimumHoldTest {
                                 .around(() -> method.invoke(client, arguments));
         Class<?>[] types = {TicketingClient.class};
         Object intercepted = Proxy.newProxyInstance(getClass().getClassLoader(), types, handler);
+        provider = new TicketingLockProvider((TicketingClient) intercepted);
         SimpleLock lock =
-                new TicketingLockProvider((TicketingClient) intercepted)
-                        .lock(new LockConfiguration(Instant.now(), KEY, MAX_LEASE, atLeast))
+                provider.lock(new LockConfiguration(Instant.now(), KEY, MAX_LEASE, atLeast))
                         .orElseThrow();
         tasksToken = TicketingLockProvider.currentTicket().token();
         return lock;
@@ -56,6 +59,16 @@ class ShedLockMinimumHoldTest {
     private void queueAnotherClient() throws Exception {
         other.acquireAsync(KEY);
         server.expectWaiters(1);
+    }
+
+    private void hideTheSuccessorsFailure() {
+        interceptors.put(
+                "acquireAsync",
+                call -> {
+                    var withoutFailure = new CompletableFuture<Object>();
+                    ((CompletableFuture<?>) call.call()).thenAccept(withoutFailure::complete);
+                    return withoutFailure;
+                });
     }
 
     private void assertTheTaskHoldsTheKey() throws Exception {
@@ -67,13 +80,7 @@ class ShedLockMinimumHoldTest {
     @Test
     void aHoldOfTheLongestLeaseSurvivesALateRefusal() throws Exception {
         SimpleLock lock = lock(MAX_LEASE);
-        interceptors.put(
-                "acquireAsync",
-                call -> {
-                    var withoutRefusal = new CompletableFuture<Object>();
-                    ((CompletableFuture<?>) call.call()).thenAccept(withoutRefusal::complete);
-                    return withoutRefusal;
-                });
+        hideTheSuccessorsFailure();
         lock.unlock();
         assertThat(other.tryAcquire(KEY)).isEmpty();
     }
@@ -154,6 +161,44 @@ class ShedLockMinimumHoldTest {
         lock.unlock();
         client.close();
         assertThat(other.tryAcquire(KEY)).isEmpty();
+    }
+
+    @Test
+    void aShutdownJustBeforeTheSwapDoesNotEndTheHold() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES);
+        hideTheSuccessorsFailure();
+        interceptors.put(
+                "inspectAsync",
+                call -> {
+                    var answer = (CompletableFuture<?>) call.call();
+                    if (((Inspection) answer.join()).waiterCount() == 1) {
+                        provider.close();
+                        client.closeAsync();
+                    }
+                    return answer;
+                });
+        lock.unlock();
+        client.close();
+        assertThat(other.tryAcquire(KEY)).isEmpty();
+    }
+
+    @Test
+    void closingTheProviderWaitsForASwapThatHasBegun() throws Exception {
+        SimpleLock lock = lock(TEN_MINUTES); // The provider doesn't wait for this thread's lock.
+        var granted = new CompletableFuture<Object>();
+        Executor late =
+                CompletableFuture.delayedExecutor(TestServer.UNIT.toNanos(), TimeUnit.NANOSECONDS);
+        CompletableFuture<Object> delivered = granted.thenApplyAsync(ticket -> ticket, late);
+        interceptors.put(
+                "acquireAsync",
+                call -> {
+                    ((CompletableFuture<?>) call.call()).thenAccept(granted::complete);
+                    return delivered;
+                });
+        Thread.ofVirtual().start(lock::unlock);
+        assertThat(granted).succeedsWithin(TestServer.PATIENCE_S, TimeUnit.SECONDS);
+        provider.close();
+        assertThat(delivered).isDone();
     }
 
     @Test

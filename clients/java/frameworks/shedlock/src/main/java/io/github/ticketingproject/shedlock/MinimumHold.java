@@ -26,11 +26,13 @@ final class MinimumHold {
     private static final Duration RETRY_DELAY = Duration.ofMillis(100);
 
     private final TicketingClient client;
+    private final Swaps swaps;
     private final long endNs;
     private final Use use;
 
-    MinimumHold(TicketingClient client, long endNs, Use use) {
+    MinimumHold(TicketingClient client, Swaps swaps, long endNs, Use use) {
         this.client = client;
+        this.swaps = swaps;
         this.endNs = endNs;
         this.use = use;
     }
@@ -40,8 +42,8 @@ final class MinimumHold {
      * the hold. A lease can't be shortened, so a successor with the right lease queues before the
      * ticket is released. No try overtakes the successor.
      *
-     * <p>If the successor may not be next in the queue, the task's ticket covers the hold. If this
-     * process then ends, the key stays locked until lockAtMostFor.
+     * <p>If the successor may not be next in the queue, or the provider is closed, the task's
+     * ticket covers the hold. If this process then ends, the key stays locked until lockAtMostFor.
      */
     void keep(Ticket ticket) {
         if (ticket.lostReason().isPresent() || !confirmsWaiters(ticket.key(), 0)) {
@@ -51,13 +53,16 @@ final class MinimumHold {
         Duration lease = left().plus(RELEASE_MARGIN);
         AcquireOptions options = fixed(lease).withWaitTimeout(lease.plus(SUCCESSOR_TIMEOUT));
         CompletableFuture<Ticket> successor = client.acquireAsync(ticket.key(), options);
-        if (!confirmsWaiters(ticket.key(), 1) || successor.isCompletedExceptionally()) {
+        boolean isNext = confirmsWaiters(ticket.key(), 1) && !successor.isCompletedExceptionally();
+        if (!isNext || !swaps.tryRun(() -> swap(ticket, successor))) {
             if (!successor.cancel(false)) {
                 successor.thenAccept(this::releaseAtEnd);
             }
             releaseAtEnd(ticket);
-            return;
         }
+    }
+
+    private void swap(Ticket ticket, CompletableFuture<Ticket> successor) {
         CompletableFuture<Void> kept =
                 successor.thenAccept(this::releaseAtEnd).exceptionally(this::giveUp);
         ticket.release();
