@@ -4,7 +4,9 @@
 mod subscriber;
 mod support;
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 use std::time::Duration;
 use support::{Server, patience};
 use ticketing::{Client, FakeClient, Kind, LostReason, Result, blocking};
@@ -82,6 +84,26 @@ async fn close_ends_async_blocks_and_frees_their_keys() {
     });
     assert_eq!(ended.unwrap_err().lost_reason(), Some(LostReason::Closed));
     server.expect_empty();
+}
+
+/// REQ-SHUT-OPTION
+#[tokio::test]
+async fn close_releases_a_grant_that_its_future_has_not_returned() {
+    let server = Server::start();
+    let client = Client::connect(&server.url).await.unwrap();
+    let mut acquire = pin!(client.acquire("k").lease(HOUR).into_future());
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(acquire.as_mut().poll(&mut context).is_pending());
+    client
+        .acquire("later")
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap(); // The grant has arrived now.
+    client.close().await;
+    server.expect_empty();
+    assert_eq!(acquire.await.unwrap_err().kind(), Kind::Closed);
 }
 
 /// REQ-SHUT-ORDER

@@ -17,6 +17,8 @@ pub(crate) struct Replayer {
     core: Core,
     now_ns: i64,
     calls: BTreeMap<String, Call>,
+    /// The outcomes that callers have received, which a late `cancel` gives back.
+    outcomes: BTreeMap<String, Outcome>,
     requests: BTreeMap<String, RequestKey>,
     tickets: BTreeMap<String, TicketKey>,
     /// The serial numbers of the attempts that had an address.
@@ -31,6 +33,7 @@ impl Replayer {
             core: Core::new(settings),
             now_ns: 0,
             calls: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             requests: BTreeMap::new(),
             tickets: BTreeMap::new(),
             dialled: BTreeSet::new(),
@@ -87,7 +90,7 @@ impl Replayer {
                 core.not_resolved(host, Error::new(Kind::Connection, "no such name"), now_ns);
             }
             ["stall", ns] => core.stalled(number(ns)),
-            ["cancel", id] => core.abandon(self.requests[id], self.calls[id].take(), now_ns),
+            ["cancel", id] => core.abandon(self.requests[id], self.outcomes.remove(id), now_ns),
             ["hand_over", id, ticket] => match core.hand_over(self.tickets[ticket], now_ns) {
                 Ok(reference) => self.parts.push(format!("done {id} reference {reference}")),
                 Err(error) => self.parts.push(format!("done {id} {}", outcome_of(&error))),
@@ -170,7 +173,7 @@ impl Replayer {
         })
     }
 
-    /// Leaves the outcome in the call, where a late `cancel` finds it, and returns its text.
+    /// Keeps the outcome for a late `cancel`, and returns its text.
     fn settle(&mut self, call: &Call, outcome: Outcome) -> String {
         let (id, _) = self
             .calls
@@ -185,7 +188,7 @@ impl Replayer {
             Ok(_) => "ok".into(),
             Err(error) => outcome_of(error),
         };
-        call.settle(outcome);
+        self.outcomes.insert(id.clone(), outcome);
         format!("done {id} {text}")
     }
 }

@@ -73,6 +73,16 @@ impl CallCell {
         state.waker = None;
         state.outcome.take()
     }
+
+    /// Replaces an outcome that the caller hasn't collected. Returns whether there was one.
+    pub(crate) fn replace_uncollected(&self, error: &Error) -> bool {
+        let mut state = lock(&self.0);
+        let is_uncollected = state.outcome.is_some();
+        if is_uncollected {
+            state.outcome = Some(Err(error.clone()));
+        }
+        is_uncollected
+    }
 }
 
 /// Gives one error to all waiting tasks when a ticket is lost, or a canceller is cancelled.

@@ -205,7 +205,9 @@ impl Core {
         self.to_reap.push(key);
         if let Some(call) = call {
             if let Ok(Value::Ticket(grant)) = &outcome {
-                self.tickets[grant.ticket].ref_count += 1; // The caller's own handle.
+                let ticket = &mut self.tickets[grant.ticket];
+                ticket.ref_count += 1; // The caller's own handle.
+                ticket.recipient = Arc::downgrade(&call);
             }
             self.effects.push(Effect::Settled(call, outcome));
         }

@@ -3,7 +3,7 @@
 use super::Core;
 use super::arguments::quoted;
 use super::deadlines::{Alarm, NEVER, Owner};
-use super::effects::{Call, Effect, Grant, LossCell, Value};
+use super::effects::{Call, CallCell, Effect, Grant, LossCell, Value};
 use super::ending::duration;
 use super::expiry_cause::ExpiryCause;
 use super::requests::{NS_PER_MS, NS_PER_S, Purpose, RequestKey};
@@ -15,7 +15,7 @@ use crate::wire::constants_gen::{
 };
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tracing::Level;
 
 /// A ticket's current life cycle state.
@@ -68,6 +68,8 @@ pub(crate) struct Held {
     /// The acquire request that obtained this ticket, or `None` once its caller is no longer
     /// waiting.
     pub(super) acquire: Option<RequestKey>,
+    /// The call that was given this ticket. Its future may not have returned the ticket yet.
+    pub(super) recipient: Weak<CallCell>,
     pub(super) granted_ns: i64,
     pub(super) expires_ns: i64,
     pub(crate) state: State,
@@ -200,6 +202,7 @@ impl Core {
             refusal_logged: false,
             is_gone_on_server: false,
             is_dropped: false,
+            recipient: Weak::new(),
             release: Release::NotRequested,
             release_error: None,
             waiting_for_loss: Arc::default(),
