@@ -149,9 +149,9 @@ const SERVER = {
     },
     {
       "name": "restart-grace",
-      "default": "0",
+      "default": "30s",
       "takes": "a duration from 0 to 30d, with its unit (ms, s, m, h, d)",
-      "about": "how long a server or a whole cluster that starts without data grants nothing, so that earlier leases can end; the default of 0 rises to 30s if other machines can connect; with --data-dir off, it rises to 30s, or to a longer --max-lease that you set",
+      "about": "how long a server or a whole cluster that starts without data grants nothing, so that earlier leases can end; on port 0, the default is 0; with --data-dir off, a longer --max-lease that you set raises the default to that time",
       "kind": "duration",
       "low": 0,
       "high": 2592000000

@@ -87,7 +87,7 @@ def text(running: Service) -> str:
             # Only a standalone server shows its fingerprint here. A cluster's fingerprint is logged
             # instead, once the cluster has been created.
             rows.append(("", f"its clients need the fingerprint {FINGERPRINT_STANDALONE.hex()}"))
-    rows += [*_mode(running), ("engine", _lock_table(running))]
+    rows += [*_mode(running), *_pause(running), ("engine", _lock_table(running))]
     rows += [("secret", _secrets(running)), *_try_it(running)]
     off = "off: it needs --http-token-file" if running.http_addresses else "off"
     rows.append(("console", console_url(running) or off))
@@ -116,6 +116,18 @@ def _mode(running: Service) -> list[tuple[str, str]]:
         text = f"durable: a restart forgets nothing; data is in {settings.data_dir}"
         return [("mode", text), *new]
     return [("mode", f"memory: a restart forgets tickets and queues; {_grace(running)}")]
+
+
+def _pause(running: Service) -> list[tuple[str, str]]:
+    """Return the rows that explain the pause of a server that starts without data."""
+    settings = running.settings
+    if not settings.limits.restart_grace_ms or (settings.data_dir and not _is_new(running)):
+        return []
+    how = "with --data-dir off" if settings.cluster is None else "if all nodes start empty with"
+    return [
+        ("pause", "clients wait that long, because an earlier server's leases may still run"),
+        ("", f"a trial skips the pause {how} --restart-grace 0"),
+    ]
 
 
 def _is_new(running: Service) -> bool:

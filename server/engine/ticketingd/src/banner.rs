@@ -132,6 +132,7 @@ pub fn announce(server: &mut Server<impl Core>, settings: &Settings) -> Result<(
             },
         ),
         ("mode", describe_mode(settings, is_new)),
+        ("pause", explain_pause(settings, is_new)),
         ("peers", joined(&peers, ", ")),
         ("secret", secret),
         ("metrics", page("metrics").unwrap_or_else(|| "off".into())),
@@ -184,6 +185,22 @@ fn describe_mode(settings: &Settings, is_new: bool) -> String {
         "{mode}; data is in {}{}",
         defused(path.as_os_str().as_encoded_bytes()),
         if is_new { &new } else { "" }
+    )
+}
+
+/// Explain the pause of a server that starts without data. Return "" if there is none.
+fn explain_pause(settings: &Settings, is_new: bool) -> String {
+    if settings.limits.restart_grace_ms == 0 || (settings.data_dir.is_some() && !is_new) {
+        return String::new();
+    }
+    let how = match settings.cluster {
+        None => "with --data-dir off",
+        Some(_) => "if all nodes start empty with",
+    };
+    format!(
+        "clients wait that long, because an earlier server's leases may still run\n{:13}a trial \
+         skips the pause {how} --restart-grace 0",
+        ""
     )
 }
 

@@ -34,9 +34,9 @@ usage: ticketingd [--SETTING VALUE ...] [--check | --check-files | --print-setti
        ticketingd admin COMMAND ... | environment COMMAND FILE
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
-Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
-in ~/.local/state/ticketing. With --cluster, --slot and --data-dir, it is a node of a cluster. With
---http-host localhost, it serves the console. For gRPC or clients of protocol version 3, use
+Runs a lock server. It needs --data-dir, and by default accepts clients on this machine only. For a
+trial, use --data-dir off --restart-grace 0. With --cluster and --slot, it is a node of a cluster.
+With --http-host localhost, it serves the console. For gRPC or clients of protocol version 3, use
 ticketing-server.
 
   --check           test whether the server would start, then exit
@@ -376,10 +376,6 @@ fn serve_until_drained<C: Core>(
 where
     Server<C>: EventLoop,
 {
-    if !server.take_over(settings, signals)? {
-        system::notify("STOPPING=1");
-        return Ok(());
-    }
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() {

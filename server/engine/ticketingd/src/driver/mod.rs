@@ -8,14 +8,12 @@
 //! full socket can delay it, just as the network can. A late grant is still committed, but its own
 //! lease may have ended, which is what fencing tokens guard against.
 
-mod address_notes;
 mod clients;
 pub mod core;
 mod http;
 pub mod node;
 pub mod os;
 mod reloading;
-mod take_over;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -29,7 +27,6 @@ use ticketing_node::logger::Logger;
 use ticketing_table::table::MS;
 use ticketing_table::trim::TrimSchedule;
 
-use self::address_notes::AddressNotes;
 use self::clients::Clients;
 use self::core::Core;
 use self::http::admin::Admin;
@@ -38,17 +35,14 @@ use self::http::web::Web;
 use self::node::node_driver::NodeDriver;
 use self::os::listener::Listener;
 use self::os::memory;
-use self::os::signals::Signals;
 use self::os::socket::Socket;
 use self::os::source::Source;
 use self::os::system::{self, clock_ns};
 use self::reloading::files::{self, Update, Watcher};
 use self::reloading::reloader::Reloader;
-use self::take_over::{WHY_WAITING, Wait};
 use crate::backend::Backend;
 use crate::failure::Failure;
 use crate::settings::Settings;
-use crate::settings::restarts::is_lasting;
 use crate::settings::tls::{Tls, TlsFiles};
 use crate::settings::values::Address;
 
@@ -73,8 +67,6 @@ pub struct Server<C> {
     web: Web,
     /// None if the admin port is closed.
     admin: Option<Box<Admin>>,
-    /// None in a cluster, on port 0, and until the server has taken over its addresses.
-    notes: Option<AddressNotes>,
     /// Asks the thread that watches the secret, access and TLS files to read them at once.
     reload_requests: Sender<()>,
     /// What that thread has found.
@@ -279,56 +271,6 @@ impl EventLoop for Server<NodeDriver> {
     }
 }
 
-impl<C: Core> Server<C>
-where
-    Server<C>: EventLoop,
-{
-    /// Wait for the notes of other data, and start keeping this server's own. Call it before the
-    /// first turn. Return false if the server was told to stop during the wait.
-    pub fn take_over(&mut self, settings: &Settings, signals: &Signals) -> Result<bool, Failure> {
-        if settings.cluster.is_some() || !settings.listen.iter().any(is_lasting) || cfg!(not(unix))
-        {
-            return Ok(true);
-        }
-        let identity = match self.core.node() {
-            Some(driver) => driver.node.settings.node_id,
-            None => u64::from_be_bytes(system::random()),
-        };
-        let [bound, ..] = self.addresses();
-        let notes = match AddressNotes::start(settings, &bound, identity) {
-            Err(_) if !settings.waits_for_notes => return Ok(true),
-            started => started?,
-        };
-        let wait = settings
-            .waits_for_notes
-            .then(|| Wait::begin(&notes, &mut self.log));
-        if let Some(mut wait) = wait.flatten() {
-            // Only the HTTP and admin ports are served meanwhile. Clients queue in the kernel.
-            let listeners = std::mem::take(&mut self.clients.listeners);
-            self.set_waiting(Some(WHY_WAITING));
-            while !wait.is_over(&notes) {
-                if signals.is_stop_asked() || self.is_stop_asked() {
-                    return Ok(false);
-                }
-                self.turn()?;
-            }
-            self.set_waiting(None);
-            self.clients.listeners = listeners;
-            self.clients.listeners.iter_mut().for_each(Listener::retry);
-            self.due_ns = 0;
-        }
-        self.notes = Some(notes);
-        self.update_notes();
-        Ok(true)
-    }
-
-    fn set_waiting(&mut self, reason: Option<&'static str>) {
-        if let Some(driver) = self.core.node() {
-            driver.why_waiting = reason;
-        }
-    }
-}
-
 impl<C: Core> Server<C> {
     /// Load the TLS files, create the core, and listen on all addresses.
     fn start(
@@ -403,7 +345,6 @@ impl<C: Core> Server<C> {
             peer_addresses,
             web,
             admin,
-            notes: None,
             reload_requests,
             file_updates,
             trims: TrimSchedule::default(),
@@ -465,7 +406,6 @@ impl<C: Core> Server<C> {
         {
             dispatcher.remove(handle);
         }
-        self.close_notes();
     }
 
     /// Have the secret, access and TLS files read again.
@@ -526,7 +466,6 @@ impl<C: Core> Server<C> {
 
     /// Serve the HTTP ports, and decide when the next turn is due.
     fn finish_turn(&mut self, now: u64) {
-        self.update_notes();
         self.limit_memory(now);
         self.due_ns = self
             .due_ns
@@ -638,25 +577,5 @@ impl<C: Core> Server<C> {
         // A listener that ran out of descriptors gets no new event for the connections that wait.
         all_listeners(&mut self.clients.listeners, &mut self.web, &mut self.admin)
             .for_each(Listener::retry);
-    }
-
-    /// A client counts like a ticket, so the note precedes a grant and outlasts a release.
-    fn update_notes(&mut self) {
-        let Some(notes) = &mut self.notes else {
-            return;
-        };
-        if self.core.view().connections.len() > 0 {
-            notes.set_in_use(true);
-        } else if (self.core.node()).is_none_or(|node| node.is_new || !node.is_replaying()) {
-            notes.set_in_use(self.core.view().table().tickets.len() > 0);
-        }
-    }
-
-    /// Leave the notes only if keys may be held. Call it after the connections are closed.
-    fn close_notes(&mut self) {
-        self.update_notes();
-        if let Some(notes) = self.notes.take() {
-            notes.close();
-        }
     }
 }

@@ -61,8 +61,8 @@ pub fn find(file: &str) -> Vec<Mistake> {
     found
 }
 
-/// The server's default directory may be empty, or have tickets from before the line was turned
-/// off.
+/// The directory in that line may have tickets from before a run in memory, so the operator must
+/// choose.
 fn commented_data_dir(file: &str, all: &[Statement]) -> Option<Mistake> {
     const NAME: &str = "TICKETING_DATA_DIR";
     let is_set = all.iter().any(|statement| {

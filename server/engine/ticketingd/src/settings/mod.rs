@@ -14,7 +14,7 @@ pub mod mix_ups;
 mod open_ports;
 pub mod permissions;
 pub mod privileges;
-pub mod restarts;
+mod restarts;
 pub mod secrets;
 pub mod sources;
 pub mod status;
@@ -82,9 +82,6 @@ pub struct Settings {
     pub tls_warnings: Receiver<String>,
     pub allows_plaintext: bool,
     pub data_dir: Option<PathBuf>,
-    pub has_default_dir: bool,
-    /// Whether the server waits if the last one at its address had other data.
-    pub waits_for_notes: bool,
     pub cluster: Option<ClusterSettings>,
     pub failover_grace_ms: u64,
     pub limits: Limits,
@@ -113,15 +110,11 @@ impl Settings {
         status.is_on |= data_dir.is_some();
         restarts::set_restart_grace(given, &listen, data_dir.is_none(), &mut limits);
         let memory = Budget::apply(given, data_dir.is_some(), &mut limits)?;
-        let has_default_dir = data_dir.is_some() && !given.has("data-dir");
-        let declines_pause = given.has("restart-grace") && limits.restart_grace_ms == 0;
         let settings = Settings {
             listen,
             http_listen: http_listen(given)?,
             allows_plaintext: given.number("allow-plaintext")? == 0,
             data_dir,
-            has_default_dir,
-            waits_for_notes: has_default_dir && !declines_pause,
             failover_grace_ms: given.number("failover-grace")?,
             limits,
             long_held_keys: given.key_patterns()?,
@@ -144,6 +137,8 @@ impl Settings {
             ready_file: ready_file(given)?,
         };
         open_ports::check(given, &settings)?;
+        // This comes last, so that the commands which it suggests work.
+        restarts::require_data_dir(given, &settings.listen)?;
         Ok(settings)
     }
 
@@ -226,11 +221,6 @@ impl Settings {
         found.extend(status::warnings(given, self));
         found.extend(self.admin.warnings(given, self.status.has_console));
         found.extend(self.memory.warnings(allowed_memory));
-        found.extend(match &self.data_dir {
-            None => restarts::unused_data(),
-            Some(path) if self.has_default_dir => restarts::emptied_data(path),
-            Some(_) => None,
-        });
         #[cfg(unix)]
         found.extend(
             self.data_dir
@@ -358,15 +348,12 @@ fn names_data_dir(given: &Given) -> bool {
 }
 
 fn data_dir(given: &Given, listen: &[Address]) -> Checked<Option<PathBuf>> {
-    let path = match given.path("data-dir")? {
-        None => restarts::default_data_dir(listen)?,
-        Some(path) if names_data_dir(given) => named_data_dir(given, path)?,
-        Some(_) => None,
+    let is_in_memory = match given.path("data-dir")? {
+        Some(path) if names_data_dir(given) => return named_data_dir(given, path),
+        Some(_) => true,
+        None => !restarts::has_fixed_address(listen),
     };
-    if let Some(path) = &path {
-        restarts::check_forgotten_data(listen, path)?;
-    }
-    if path.is_none() && given.has("failover-grace") {
+    if is_in_memory && given.has("failover-grace") {
         let called = given.called("failover-grace");
         let (text, _) = given.text("failover-grace");
         return Err(wrong!(
@@ -374,7 +361,7 @@ fn data_dir(given: &Given, listen: &[Address]) -> Checked<Option<PathBuf>> {
              one, or remove it"
         ));
     }
-    Ok(path)
+    Ok(None)
 }
 
 fn named_data_dir(given: &Given, path: PathBuf) -> Checked<Option<PathBuf>> {

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 
 use ticketing_table::patterns::KeyPatterns;
 
-use super::as_written::{check_expanded, is_quoted, is_wrapped, trimmed, variable_name};
+use super::as_written::{
+    check_expanded, for_shell, is_quoted, is_wrapped, program, trimmed, variable_name,
+};
 use super::error::{Checked, wrong};
 use super::mix_ups;
 use super::table::{Kind, REFUSED, SETTINGS, Setting};
@@ -231,6 +233,19 @@ impl Given {
         } else {
             format!("--{name}")
         }
+    }
+
+    /// Return a shell command that starts this program with all its settings but these.
+    pub fn command_without(&self, names: &[&str]) -> String {
+        let kept = |(name, text): (&&'static str, &String)| {
+            (!names.contains(name)).then(|| (*name, for_shell(text.as_ref())))
+        };
+        let variables = self.variables.iter().filter_map(kept);
+        let flags = self.flags.iter().filter_map(kept);
+        let words = (variables.map(|(name, word)| format!("{}={word}", variable(name))))
+            .chain([program()])
+            .chain(flags.map(|(name, word)| format!("--{name} {word}")));
+        crate::joined(words, " ")
     }
 
     fn parsed<T>(&self, name: &str, parse: impl Fn(Kind, &str) -> Option<T>) -> Checked<T> {

@@ -27,9 +27,6 @@ use crate::settings::as_written::{for_shell, program};
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::permissions::{directory_obstacle, directory_problem, inode_hint};
 
-/// Tests that choose free ports leave a default directory for each, so its log starts small.
-const DEFAULT_DIR_FIRST_SEGMENT_BYTES: usize = 256 << 10;
-
 pub struct OpenedNode {
     pub store: Store,
     pub node: ClusterNode<Socket>,
@@ -55,10 +52,6 @@ pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
 
 /// Open a directory's store, and refuse that of a newer release before anything is written to it.
 pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
-    open_with_sizes(directory, Sizes::default())
-}
-
-fn open_with_sizes(directory: Arc<dyn Directory>, sizes: Sizes) -> Result<Opened, OpenError> {
     if directory.has(SETTING_ASIDE_FILE)? {
         return Err(OpenError::Unusable(format!(
             "data directory {} may lack files, because `set-aside` was interrupted. To finish, \
@@ -72,6 +65,7 @@ fn open_with_sizes(directory: Arc<dyn Directory>, sizes: Sizes) -> Result<Opened
         "data directory {} is from a newer release. {KEEP_NEWER}",
         directory.label()
     );
+    let sizes = Sizes::default();
     Store::open_checked(directory, &mut random_u64, sizes, |restored, file| {
         match file.is_some_and(snapshot_file::is_newer) || restored.entries.iter().any(is_newer) {
             true => Err(OpenError::Unusable(newer)),
@@ -102,11 +96,7 @@ pub fn open_node(
 ) -> Result<OpenedNode, OpenError> {
     let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
-    let mut sizes = Sizes::default();
-    if settings.has_default_dir {
-        sizes.first = DEFAULT_DIR_FIRST_SEGMENT_BYTES;
-    }
-    let mut opened = open_with_sizes(directory, sizes)?;
+    let mut opened = open_store(directory)?;
     let succession = stored_succession(&mut opened)?;
     let Opened {
         store,

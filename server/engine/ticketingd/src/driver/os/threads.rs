@@ -1,5 +1,5 @@
 //! Starts threads for what may block. Every server has two: one writes the log lines, and one reads
-//! the files that have changed. A single server on a fixed address has a third for its notes.
+//! the files that have changed.
 //!
 //! All threads are started with the server and last as long, so a limit on processes can't stop a
 //! running one.
