@@ -108,6 +108,7 @@ fn run() -> Result<(), Failure> {
             }
             Arg::Value(word) if word == "health" => action = Action::Health,
             Arg::Value(word) if word == "secret" && std::env::args_os().len() == 2 => {
+                system::make_output_private();
                 return print(
                     &system::random::<32>()
                         .map(|byte| format!("{byte:02x}"))

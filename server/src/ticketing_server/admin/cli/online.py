@@ -22,6 +22,7 @@ from ticketing_server.admin.cli.listing import PREFIX_HINT, Listing, Page, page_
 from ticketing_server.admin.cli.target import Target, target
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.driver.logger import readable
+from ticketing_server.driver.private_output import make_output_private
 from ticketing_server.settings.permissions import inode_hint
 
 _RELEASES_AT_ONCE = 8
@@ -219,6 +220,7 @@ def _to_output(to: Target) -> tuple[pb.TakeSnapshotResponse, int]:
         raise AdminError("standard output is a terminal; redirect it to a file or a pipe", USAGE)
     with Calls(to) as calls:
         first, data = _receive(calls)
+    make_output_private()
     try:
         with open(sys.stdout.fileno(), "wb", closefd=False) as output:
             output.write(data)

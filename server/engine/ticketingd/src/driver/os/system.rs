@@ -23,6 +23,23 @@ pub fn unix_ms() -> u64 {
         .as_millis() as u64
 }
 
+/// Take other users' permissions from standard output, if it is a regular file. A shell usually
+/// creates its files for all users to read. Only the owner can change that.
+pub fn make_output_private() {
+    #[cfg(unix)]
+    {
+        use rustix::fs::{FileType, Mode, fchmod, fstat};
+        if let Ok(status) = fstat(io::stdout())
+            && FileType::from_raw_mode(status.st_mode).is_file()
+        {
+            _ = fchmod(
+                io::stdout(),
+                Mode::from_raw_mode(status.st_mode) - Mode::RWXO,
+            );
+        }
+    }
+}
+
 /// Let the other threads go first. Only Linux has a priority for each thread.
 pub fn lower_priority_of_thread() {
     #[cfg(target_os = "linux")]
