@@ -29,7 +29,12 @@ LAYERS = {
         "network_health",
         "disk peers",
     ),
-    "driver/os": ("listener signals", "shortage socket threads", "memory source system"),
+    "driver/os": (
+        "listener signals",
+        "shortage socket threads",
+        "memory source system",
+        "steady_clock",
+    ),
     "driver/reloading": ("reloader", "files"),
 }
 _DEPTHS = {

@@ -6,5 +6,7 @@ pub mod shortage;
 pub mod signals;
 pub mod socket;
 pub(crate) mod source;
+#[cfg(target_os = "linux")]
+mod steady_clock;
 pub mod system;
 pub mod threads;

@@ -106,9 +106,17 @@ mod platform {
     /// system's `CLOCK_MONOTONIC`.
     pub fn clock_ns() -> u64 {
         #[cfg(target_os = "linux")]
-        return read(ClockId::Boottime);
+        {
+            use std::sync::{Mutex, PoisonError};
+
+            use crate::driver::os::steady_clock::SteadyClock;
+
+            static CLOCK: Mutex<SteadyClock> = Mutex::new(SteadyClock::new());
+            let mut clock = CLOCK.lock().unwrap_or_else(PoisonError::into_inner);
+            clock.now_ns(read)
+        }
         #[cfg(not(target_os = "linux"))]
-        return read(ClockId::Monotonic);
+        read(ClockId::Monotonic)
     }
 
     pub fn cpu_clock_ns() -> u64 {
