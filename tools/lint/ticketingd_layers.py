@@ -26,7 +26,7 @@ LAYERS = {
     "driver/node": (
         "node_driver",
         "node_health open_node real_io snapshot_waiters",
-        "network_health",
+        "cut_log network_health",
         "disk peers",
     ),
     "driver/os": (

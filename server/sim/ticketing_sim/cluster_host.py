@@ -10,6 +10,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
+from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.interface import Output
 from ticketing_server.peers import frames
@@ -40,6 +41,8 @@ _HALVES = 0.05
 """The probability that a frame from a peer is split across two socket reads."""
 _SMALL_LOGS = 0.25
 """The probability that a node's log has so low a limit that a late snapshot slows it down."""
+_LEAST_PAUSE_MS = 1_000
+"""Takes the place of the drivers' 30 s after a cut log, which would leave a run few grants."""
 _GOOD_REASONS = ("was removed", "belongs to cluster", REASONS[RETIRED])
 """The reasons for which a node may stop itself. Any other one means that it has lost its state."""
 
@@ -104,6 +107,11 @@ class ClusterHost(Host):
         try:
             program.refuse_if_stopped(self.directory)
             opened = program.open_store(self.directory, self.entropy(), SIZES)
+            if opened.store.notes:
+                world.count("torn tail")
+            if opened.store.was_cut and self.cluster.size == 1:
+                self._pause_after_cut(opened)
+                opened = program.open_store(self.directory, self.entropy(), SIZES)
         except Crashed:
             world.count("crash while opening")
             self.directory.crash()
@@ -116,12 +124,26 @@ class ClusterHost(Host):
             return False
         self.refused = ""
         self.is_damaged = False
-        if opened.store.notes:
-            world.count("torn tail")
         self.writer.store = opened.store
         self._check_disk(opened.identity.node_id, opened.restored)
         self._begin(opened)
         return True
+
+    def _pause_after_cut(self, opened: Opened) -> None:
+        """Store the pause. If the disk is full, the start fails, where a driver would wait."""
+        self.world.count("pause after a cut log")
+        ledger = self.history.ledger
+        # The node won't apply these entries, because the snapshot with the pause replaces them.
+        if opened.snapshot_file is not None and not ledger.last:
+            ledger.begin(snapshot_file.decode(opened.snapshot_file)[1])
+        for entry in opened.restored.entries:
+            if entry.index > ledger.last:
+                ledger.take(self.name, entry)
+        grace_ms = max(_LEAST_PAUSE_MS, self.restart_grace_ms)
+        if paused := self._program.paused_after_cut(opened, grace_ms):
+            ledger.pause(grace_ms)
+            save, file = paused
+            opened.store.write([save], file)
 
     def _check_disk(self, node_id: int, restored: Restored) -> None:
         if self.node_id and node_id != self.node_id:

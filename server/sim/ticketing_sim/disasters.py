@@ -1,15 +1,20 @@
 """Checks that no key gets two holders when a cluster loses all its disks, or a majority of them.
 
+A single server first loses only its last write.
+
 A disaster comes last in a run, because it ends the cluster's history. In each one, a client that
 is suspended holds a key which the new cluster has never heard of, and another client asks for it.
 """
 
+from copy import deepcopy
 from itertools import count
 
 from ticketing._core.records import HeldTicket
 from ticketing_server.cluster import founding, snapshot_file
 from ticketing_server.raft.configuration import CLUSTER_ID_BYTES, Configuration
+from ticketing_server.storage.records import MAGIC
 from ticketing_server.storage.store import Store
+from ticketing_server.storage.wal import PREFIX
 
 from ticketing_sim.client import Call
 from ticketing_sim.cluster_host import ClusterHost
@@ -22,6 +27,8 @@ _LEASE_MS = 6_000
 _KNOWN_LEASE_S = 600.0
 _KEY = b"forgotten"
 _TOKENS_PER_MS_BITS = 20
+_STEPS_OF_A_START = 60
+"""A little more than the disk operations of a start that cuts the log and stores a pause."""
 
 
 class Disasters(Trials):
@@ -33,10 +40,52 @@ class Disasters(Trials):
         for host in self.cluster.hosts:
             host.writer.is_hung, host.writer.slow_ns = False, 0
         self._repair("before the disaster")
+        if self.cluster.size == 1:
+            self._last_write_damaged()
         if self.cluster.size == 1 or self.random.random() < 0.4:
             self._all_empty()
         else:
             self._majority_lost()
+
+    def _last_write_damaged(self) -> None:
+        """A single server cuts a grant off its log, and then fails again and again."""
+        cluster, (host,) = self.cluster, self.cluster.hosts
+        directory = host.directory
+        known = self._acquire(b"known", RECOVERY_NS, _KNOWN_LEASE_S)
+        holder = self.client
+        holder.suspend()
+        self._connect("before the damage", [host])
+        token = self._hold_and_sleep().token
+        self._stop([host])
+        segment = max(name for name in directory.list() if name.startswith(PREFIX))
+        data = directory.read(segment)
+        # Damage before the last write would make the server refuse its disk.
+        if data.rfind(_KEY) > data.rfind(MAGIC):
+            self.world.count("disaster: last write damaged")
+            directory.flip(segment, data.rfind(_KEY), 0)
+            cluster.begin_history()
+            host.begin_history()
+            restored = Store.open(deepcopy(directory), count(1), SIZES).restored
+            host.history.raft_checks.durable[host.node_id] = Durable(restored.hard_state)
+            host.clock.jump(max(0, (token >> _TOKENS_PER_MS_BITS) + 1 - host.clock.wall_ms()))
+        host.restart_grace_ms = _LEASE_MS
+        for _ in range(self.random.randrange(5)):
+            if self.random.random() < 0.3:
+                directory.free_bytes = self.random.randrange(2 * SIZES.first)
+            else:
+                directory.crash_within(_STEPS_OF_A_START)
+            if host.start():
+                directory.crash_at = directory.free_bytes = None
+                self._wait(self.random.randrange(SECOND))
+                self.world.count("power lost during the pause after a cut log")
+                self._stop([host])
+            directory.crash_at = directory.free_bytes = None
+        self._start([host])
+        holder.resume()
+        self.client = holder
+        self._extend(known)
+        self._release(known, PROMPT_NS)
+        self._take_over([host], RECOVERY_NS, "after the damage")
 
     def _all_empty(self) -> None:
         """Every node comes back with an empty disk, and at least one has a restart grace."""
@@ -174,9 +223,11 @@ class Disasters(Trials):
         self.client.suspend()
         return ticket
 
-    def _take_over(self, hosts: list[ClusterHost], within_ns: int) -> None:
+    def _take_over(
+        self, hosts: list[ClusterHost], within_ns: int, name: str = "after the disaster"
+    ) -> None:
         """Get the forgotten key. `Beliefs` fails if that is too early, or the token too low."""
-        self._connect("after the disaster", hosts)
+        self._connect(name, hosts)
         self._release(self._acquire(_KEY, within_ns), RECOVERY_NS)
 
     def _stop(self, hosts: list[ClusterHost]) -> None:

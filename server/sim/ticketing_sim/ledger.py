@@ -8,6 +8,7 @@ those entries.
 from collections.abc import Callable
 from typing import NamedTuple
 
+from ticketing_server.cluster import founding
 from ticketing_server.cluster.entries import decode_noop
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol import constants_gen as c
@@ -78,6 +79,12 @@ class Ledger:
         self.replica = Replica.load(image)
         self._checksums[self.last] = self.replica.checksum
         self.checks.before = view(self.table)
+
+    def pause(self, grace_ms: int) -> None:
+        """Expect a single server to grant nothing for this long after its last entry."""
+        if grace_ms > founding.pause_left_ms(self.replica):
+            founding.set_pause(self.replica, grace_ms)
+            self.checks.before = view(self.table)
 
     def take(self, who: str, entry: Entry) -> bool:
         """Record that a node applied an entry, and return whether it was the first to do so."""

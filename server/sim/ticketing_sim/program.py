@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
+from ticketing_server.raft.saves import Save
 from ticketing_server.raft.succession import Succession
 from ticketing_server.raft.timing import Timing, Windows
 from ticketing_server.storage.directory import Directory
@@ -27,6 +28,7 @@ class Program(NamedTuple):
 
     refuse_if_stopped: Callable[[Directory], None]
     open_store: Callable[[Directory, Iterator[int], Sizes], Opened]
+    paused_after_cut: Callable[[Opened, int], tuple[Save, bytes] | None]
     write_replaced: Callable[[Directory, Succession], None]
     write_stop_file: Callable[[Directory, str], None]
     start_node: Callable[[ClusterHost, NodeSettings, Opened], Node]

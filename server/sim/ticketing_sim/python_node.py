@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from ticketing_server.cluster.effects import Interpreter
+from ticketing_server.cluster.founding import paused_after_cut
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.successor import stored_succession
 from ticketing_server.cluster.values import NodeSettings
@@ -104,4 +105,6 @@ class PythonNode(ClusterNode):
         return self.serving.force_release(key, token)
 
 
-PYTHON = Program(refuse_if_stopped, Store.open, write_replaced, write_stop_file, PythonNode)
+PYTHON = Program(
+    refuse_if_stopped, Store.open, paused_after_cut, write_replaced, write_stop_file, PythonNode
+)

@@ -56,6 +56,8 @@ RARE = (
     "upgrade pending",
     "event table_version",
     "old node refused",
+    "disaster: last write damaged",
+    "power lost during the pause after a cut log",
     "disaster: all disks empty",
     "power lost during a paused founding",
     "disaster: pause ended",

@@ -8,6 +8,7 @@ import ticketing_rust_node
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.interface import ENTROPY_BYTES, Output
 from ticketing_server.driver.disk.snapshotting import make_from
+from ticketing_server.raft.saves import Save
 from ticketing_server.storage.directory import Directory
 from ticketing_server.storage.store import Opened, Sizes
 
@@ -191,9 +192,14 @@ def _open_store(directory: Directory, entropy: Iterator[int], sizes: Sizes) -> O
     return ticketing_rust_node.Store.open(directory, entropy, sizes)
 
 
+def _paused_after_cut(opened: Opened, grace_ms: int) -> tuple[Save, bytes] | None:
+    return cast(ticketing_rust_node.Store, opened.store).paused_after_cut(grace_ms)
+
+
 NATIVE = Program(
     ticketing_rust_node.refuse_if_stopped,
     _open_store,
+    _paused_after_cut,
     ticketing_rust_node.write_replaced,
     ticketing_rust_node.write_stop_file,
     RustNode.start,

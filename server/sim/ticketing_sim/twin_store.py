@@ -206,7 +206,7 @@ class TwinStore(Store):
 
     def compare(self, after: str) -> None:
         """Compare what the stores say about themselves."""
-        for name in ("identity", "notes", "is_full", "snapshot"):
+        for name in ("identity", "notes", "was_cut", "is_full", "snapshot"):
             expect_equal(f"{name} after {after}", getattr(self, name), getattr(self.twin, name))
 
 

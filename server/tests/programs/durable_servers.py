@@ -75,6 +75,13 @@ def outrun_the_trailing_log(leader: Server) -> None:
             client.execute(FILLER)
 
 
+def tear_log(path: Path) -> None:
+    """Leave the bytes of an interrupted write behind a stopped server's last record."""
+    with max(path.glob("wal-*")).open("r+b") as segment:
+        segment.seek(len(segment.read().rstrip(b"\0")) + 100)
+        segment.write(b"torn")
+
+
 def answer(server: Server, key: bytes) -> int:
     """Try to acquire a key as a new client, and return the kind of the reply."""
     with flooder(server) as client:

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
+use ticketing_node::cluster::founding::paused_after_cut;
 use ticketing_node::cluster::snapshot_file;
 use ticketing_node::cluster::successor::stored_succession;
 use ticketing_node::raft::messages::{Entry, Snapshot};
@@ -98,6 +99,11 @@ impl PyStore {
     }
 
     #[getter]
+    fn was_cut(&self) -> bool {
+        self.opened.store.was_cut
+    }
+
+    #[getter]
     fn is_full(&self) -> bool {
         self.opened.store.shortage().is_some()
     }
@@ -164,6 +170,14 @@ impl PyStore {
             .run(|| snapshot_file::make(self.opened.store.reader(), index))?;
         made.map(|(file, checksum)| (file, checksum.into()))
             .map_err(PyValueError::new_err)
+    }
+
+    fn paused_after_cut(&mut self, grace_ms: u64) -> PyResult<Option<(As<Save>, Vec<u8>)>> {
+        let paused = self
+            .directory
+            .run(|| paused_after_cut(&mut self.opened, grace_ms))?
+            .map_err(PyValueError::new_err)?;
+        Ok(paused.map(|(save, file)| (As(save), file)))
     }
 
     fn stored_succession(&mut self) -> PyResult<As<Succession>> {

@@ -107,7 +107,7 @@ impl<S> Backend for MemoryDispatcher<S> {
 
 /// A time in which the server queues requests but grants nothing.
 pub struct Pause {
-    /// `restart_grace` after a start without data, and `restore` after a restore or recovery.
+    /// `restart_grace` after a start without data, and otherwise `restore`.
     pub reason: &'static str,
     /// 0 if there is no pause.
     pub left_ns: u64,

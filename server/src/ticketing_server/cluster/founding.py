@@ -1,4 +1,4 @@
-"""Builds the first snapshot of a cluster that begins with a pause or with an older one's state."""
+"""Builds the snapshot with which a node starts if it needs a pause or an older cluster's state."""
 
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.replica import Replica
@@ -11,6 +11,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.storage.replaced import write_replaced
 from ticketing_server.storage.store import Opened
 from ticketing_server.table.deadlines import MS
+from ticketing_server.table.interface import Table
 from ticketing_server.table.python.table import PythonTable
 
 
@@ -56,6 +57,25 @@ def set_pause(replica: Replica, grace_ms: int) -> None:
     elif replica.table.grants_held_until is not None:
         # The table ends a pause that is due before it looks at the first request.
         replica.table.hold_grants_until(replica.stamp)
+
+
+def paused_after_cut(
+    opened: Opened, grace_ms: int, table_type: type[Table] = PythonTable
+) -> tuple[Save, bytes] | None:
+    """Return the save, and its file, that pause a single server whose log was cut.
+
+    The lost end may have held a grant. Return None if the directory has no single server's log.
+    Raise `ValueError` if the log can't be applied.
+    """
+    _, snapshot, entries = opened.restored
+    if (last := entries[-1] if entries else snapshot) is None:
+        return None
+    meta, replica = snapshot_file.replay(opened.snapshot_file, entries, last.index, table_type)
+    if meta.configuration.slots != 1:
+        return None
+    if grace_ms > pause_left_ms(replica):
+        set_pause(replica, grace_ms)
+    return Save(1, None, meta, ()), snapshot_file.encode(meta, replica.dump())
 
 
 def raise_tokens(replica: Replica, above: int) -> None:

@@ -141,6 +141,14 @@ def make(
     needed. Return the new file's contents and the replica's checksum. Raise `ValueError` if a
     required entry is missing or invalid.
     """
+    meta, replica = replay(previous, entries, index, table_type)
+    return encode(meta, replica.dump()), replica.checksum
+
+
+def replay(
+    previous: bytes | None, entries: Iterable[Entry], index: int, table_type: type[Table]
+) -> tuple[Snapshot, Replica]:
+    """Like `make`, but return the state instead of its file."""
     replica = Replica(table_type)
     configuration = Configuration()
     if previous is not None:
@@ -158,5 +166,4 @@ def make(
         raise ValueError(
             f"the log reaches entry {replica.index}, but the snapshot needs entry {index}"
         )
-    meta = Snapshot(replica.index, replica.term, replica.stamp, configuration)
-    return encode(meta, replica.dump()), replica.checksum
+    return Snapshot(replica.index, replica.term, replica.stamp, configuration), replica

@@ -1,10 +1,11 @@
 """Checks at startup that a data directory's identity, snapshot and log are complete.
 
-Each function raises `UnusableDirectory` if something is missing or damaged.
+The checks raise `UnusableDirectory` if something is missing or damaged.
 """
 
 from collections.abc import Iterator
 
+from ticketing_server.protocol.formats_gen import TORN_PREFIX
 from ticketing_server.raft.state import Restored
 from ticketing_server.storage.directory import Directory, UnusableDirectory
 from ticketing_server.storage.identity import NAME as IDENTITY
@@ -42,6 +43,22 @@ def marked_snapshot(directory: Directory, mark: Mark) -> bytes:
             f"{directory.label}/{mark.name}, the node's snapshot, is damaged. {REJOIN}"
         )
     return data
+
+
+def is_cut(directory: Directory, log: Recovered) -> bool:
+    """Return whether a log has lost a bad end, and has had no entry or installed snapshot since.
+
+    If an earlier start made the cut, its copy of the bad end shows that. A segment without any
+    valid header doesn't count, because nothing in it can have been acknowledged.
+    """
+    earlier = tuple(
+        f"{TORN_PREFIX}{segment:012d}-"
+        for segment in log.segments[:-1]
+        if segment >= log.replay.changed_in
+    )
+    return any(torn.offset for torn in log.torn) or any(
+        name.startswith(earlier) and not name.endswith("-0") for name in directory.list()
+    )
 
 
 def restored_state(directory: Directory, log: Recovered, identity: Identity) -> Restored:

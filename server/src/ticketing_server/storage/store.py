@@ -35,7 +35,7 @@ from ticketing_server.storage.records import (
     encode_closing,
     encode_group,
 )
-from ticketing_server.storage.recovery import identify, marked_snapshot, restored_state
+from ticketing_server.storage.recovery import identify, is_cut, marked_snapshot, restored_state
 from ticketing_server.storage.wal import (
     PREFIX,
     Position,
@@ -102,6 +102,8 @@ class Store:
         self.identity = identity
         self.notes: list[str] = []
         """Operator-facing messages about problems found while opening the store."""
+        self.was_cut = False
+        """Whether the log ended at a cut when the store was opened. See `recovery.is_cut`."""
         self.shortage: OSError | None = None
         """The error that prevented the creation of another log segment, if any.
 
@@ -159,6 +161,7 @@ class Store:
         restored = restored_state(directory, log, identity)
         check(restored, snapshot_file)
         store = cls(directory, identity, sizes)
+        store.was_cut = is_cut(directory, log)
         store._repair(log)
         store._note_log(_cluster_id(restored.snapshot, [restored]))
         return Opened(store, restored, snapshot_file, store.identity)

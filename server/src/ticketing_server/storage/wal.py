@@ -47,6 +47,8 @@ class Replay:
     """The highest log entry index in each segment."""
     last_index: int = 0
     """The index of the last entry, which may be in a segment that was deleted."""
+    changed_in: int = 0
+    """The last segment with an entry or an installed snapshot, or 0."""
 
     def apply(self, record: Record, segment: int) -> None:
         """Apply a record, raising `ValueError` if it is an out-of-sequence log entry."""
@@ -59,6 +61,7 @@ class Replay:
             if kind == INSTALL:
                 self.entries.clear()
                 self.last_index = 0
+                self.changed_in = segment
                 self.highest_index = dict.fromkeys(self.highest_index, 0)
 
     def _entry(self, entry: Entry, segment: int) -> None:
@@ -73,6 +76,7 @@ class Replay:
             del entries[kept:]
         entries.append(entry)
         self.last_index = entry.index
+        self.changed_in = segment
         self.highest_index[segment] = max(self.highest_index.get(segment, 0), entry.index)
 
 

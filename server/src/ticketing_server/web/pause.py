@@ -7,7 +7,7 @@ from ticketing_server.settings.values import short_duration
 
 _WHY = {
     "restart_grace": "leases from before the restart may still be running (--restart-grace)",
-    "restore": "leases from before the restore or recovery may still be running",
+    "restore": "leases from before the restore, recovery or log repair may still be running",
 }
 
 
@@ -15,7 +15,7 @@ class Pause(NamedTuple):
     """The pause of grants. `left_s` is 0 if there is none."""
 
     reason: str
-    """`restart_grace` after a start without data, and `restore` after a restore or recovery."""
+    """`restart_grace` after a start without data, and otherwise `restore`."""
     left_s: float
 
     @property

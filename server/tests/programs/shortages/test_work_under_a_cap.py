@@ -11,8 +11,8 @@ from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
 from tests.programs.admin_tool import back_up
-from tests.programs.durable_servers import KEEPS_WAITERS, answer, durable
-from tests.programs.flood import acquire, flooder, release, share
+from tests.programs.durable_servers import KEEPS_WAITERS, answer, durable, tear_log
+from tests.programs.flood import HOUR_MS, acquire, flooder, release, share
 from tests.programs.marks import only_ticketingd, sampled_in_python
 from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, gauge
 
@@ -152,6 +152,24 @@ def test_a_full_server_makes_backups_and_restarts(
             server.kill()
             server.start()
             assert answer(server, key(0)) == c.REPLY_TIMED_OUT
+            assert size_of_table(server) == size
+
+
+@EACH_LEAK
+def test_a_full_server_stores_its_pause_after_a_cut_log(
+    program: list[str], leak: Leak, tmp_path: Path
+) -> None:
+    path, size_mib = tmp_path / "data", 128 if program == PYTHON else CAP_MIB
+    with durable(capped(program, size_mib), path, restart_grace="0", **KEEPS_WAITERS) as server:
+        leak(server)
+        size = size_of_table(server)
+        # The second start has the whole table in a snapshot, and the first may have it in the log.
+        for _ in range(2):
+            server.kill()
+            tear_log(path)
+            server.start()
+            assert answer(server, key(0)) == c.REPLY_TIMED_OUT
+            assert gauge(server, "grants_paused_seconds") > 0
             assert size_of_table(server) == size
 
 

@@ -1,4 +1,4 @@
-//! Builds the first snapshot of a cluster that begins with a pause or with an older one's state.
+//! Builds the snapshot with which a node starts if it needs a pause or an older cluster's state.
 //!
 //! During a *pause*, the lock table grants nothing. That gives the tickets of an earlier cluster,
 //! which this one may not know, the time to expire.
@@ -14,6 +14,7 @@ use crate::raft::configuration::Configuration;
 use crate::raft::core::FOUNDING_TERM;
 use crate::raft::messages::{HardState, Snapshot};
 use crate::raft::saves::Save;
+use crate::raft::state::Restored;
 use crate::raft::succession::Succession;
 use crate::storage::replaced::write_replaced;
 use crate::storage::store::Opened;
@@ -84,6 +85,38 @@ pub fn set_pause(replica: &mut Replica, grace_ms: u64) {
         // The table ends a pause that is due before it looks at the first request.
         replica.table.pause_end = Some(replica.stamp);
     }
+}
+
+/// Return the save, and its file, that pause a single server whose log was cut. The lost end may
+/// have held a grant. Return None if the directory has no single server's log.
+pub fn paused_after_cut(
+    opened: &mut Opened,
+    grace_ms: u64,
+) -> Result<Option<(Save, Vec<u8>)>, String> {
+    // A cap on memory may leave room for only one file beside the table.
+    opened.snapshot_file = None;
+    let Restored {
+        snapshot, entries, ..
+    } = &opened.restored;
+    let last = entries.last().map(|entry| entry.index);
+    let Some(last) = last.or(snapshot.as_ref().map(|snapshot| snapshot.index)) else {
+        return Ok(None);
+    };
+    let (meta, mut replica) = snapshot_file::stored_state(opened.store.reader(), last)?;
+    if meta.configuration.slots != 1 {
+        return Ok(None);
+    }
+    if grace_ms > pause_left_ms(&replica) {
+        set_pause(&mut replica, grace_ms);
+    }
+    let file = snapshot_file::encode_as(&meta, &replica);
+    let save = Save {
+        number: 1,
+        hard_state: None,
+        snapshot: Some(meta),
+        entries: Vec::new(),
+    };
+    Ok(Some((save, file)))
 }
 
 /// Make all future tokens higher than `above`.

@@ -12,7 +12,7 @@
 //! - `spare`: the next segment, created ahead of time.
 //! - `snapshot-INDEX-CRC`: a snapshot. It counts only while the log's last *mark* names it. A mark
 //!   is a record with the snapshot's Raft metadata and its file's size and CRC.
-//! - `torn-SEGMENT-OFFSET`: a copy of what a torn write left, only for inspection.
+//! - `torn-SEGMENT-OFFSET`: a copy of what a torn write left. Only its name is ever read.
 //! - `NAME.tmp`: a file that is being written.
 //! - The files of [`replaced`] and [`stop_files`].
 //!
@@ -90,7 +90,8 @@
 //!
 //! A leader that still has the node's match index notices lost entries, and makes it stop for good
 //! (`StopFile::Retired`). If the node votes first, its peers may notice the harm
-//! (`StopFile::Conflict`, `cluster::comparisons`). Nothing notices a loss on a single server.
+//! (`StopFile::Conflict`, `cluster::comparisons`). A single server has no peers to notice a loss,
+//! so it pauses grants after every torn write (`cluster::founding::paused_after_cut`).
 
 pub mod directory;
 pub mod identity;

@@ -1,11 +1,13 @@
 //! Checks at startup that a data directory's identity, snapshot and log are complete.
 
+use std::io;
+
 use super::directory::{Directory, OpenError};
 use super::identity::{Identity, read_identity, write_identity};
 use super::records::Mark;
-use super::wal::Replay;
+use super::wal::{Recovered, Replay};
 use crate::fields::hex;
-use crate::formats_gen::{IDENTITY_FILE, SEGMENT_PREFIX, SNAPSHOT_PREFIX};
+use crate::formats_gen::{IDENTITY_FILE, SEGMENT_PREFIX, SNAPSHOT_PREFIX, TORN_PREFIX};
 use crate::raft::state::Restored;
 
 /// Return the directory's identity, and create one if the directory is new.
@@ -91,4 +93,19 @@ pub fn restored_state(
         snapshot,
         entries,
     })
+}
+
+/// Return whether a log has lost a bad end, and has had no entry or installed snapshot since.
+///
+/// If an earlier start made the cut, its copy of the bad end shows that. A segment without any
+/// valid header doesn't count, because nothing in it can have been acknowledged.
+pub fn is_cut(directory: &dyn Directory, log: &Recovered) -> io::Result<bool> {
+    let earlier: Vec<String> = (log.segments.iter().rev().skip(1))
+        .filter(|&&segment| segment >= log.replay.changed_in)
+        .map(|segment| format!("{TORN_PREFIX}{segment:012}-"))
+        .collect();
+    let is_copy = |name: &String| {
+        earlier.iter().any(|prefix| name.starts_with(prefix)) && !name.ends_with("-0")
+    };
+    Ok(log.torn.iter().any(|torn| torn.offset > 0) || directory.list()?.iter().any(is_copy))
 }

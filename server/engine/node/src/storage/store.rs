@@ -76,6 +76,8 @@ pub struct Store {
     pub identity: Identity,
     /// Messages for the operator about problems found while opening.
     pub notes: Vec<String>,
+    /// Whether the log ended at a cut when the store was opened. See `recovery::is_cut`.
+    pub was_cut: bool,
     /// Runs the task of creating a segment, possibly on another thread, and returns a task that
     /// waits for it.
     pub in_background: Box<dyn FnMut(Task) -> Task + Send>,

@@ -37,6 +37,8 @@ pub struct Replay {
     pub highest_index: BTreeMap<u64, u64>,
     /// The index of the last entry, which may be in a segment that was deleted.
     pub last_index: u64,
+    /// The last segment with an entry or an `Install`, or 0.
+    pub changed_in: u64,
 }
 
 impl Replay {
@@ -48,6 +50,7 @@ impl Replay {
             Record::Install(mark) => {
                 self.mark = Some(mark);
                 self.last_index = 0;
+                self.changed_in = location.segment;
                 self.locations = Locations::default();
                 self.entries.clear();
                 self.highest_index
@@ -71,6 +74,7 @@ impl Replay {
             self.entries.truncate(kept as usize);
         }
         self.last_index = entry.index;
+        self.changed_in = location.segment;
         self.locations.put(entry.index, location);
         let highest = self.highest_index.entry(location.segment).or_default();
         *highest = entry.index.max(*highest);

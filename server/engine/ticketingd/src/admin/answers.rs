@@ -126,7 +126,7 @@ impl<C: Backend> Host<'_, C> {
 
 pub fn why_paused(pause: &Pause) -> &'static str {
     match pause.reason {
-        "restore" => "leases from before the restore or recovery may still be running",
+        "restore" => "leases from before the restore, recovery or log repair may still be running",
         _ => "leases from before the restart may still be running (--restart-grace)",
     }
 }

@@ -11,7 +11,7 @@ use crate::storage::directory::{Directory, OpenError};
 use crate::storage::names::{is_leftover, is_snapshot, is_torn};
 use crate::storage::reader::{Contents, Reader};
 use crate::storage::records::{HARD_STATE_BYTES, align};
-use crate::storage::recovery::{identify, marked_snapshot, restored_state};
+use crate::storage::recovery::{identify, is_cut, marked_snapshot, restored_state};
 use crate::storage::wal::{Recovered, Torn, read_log, segment_name};
 
 /// How many copies of torn writes are kept.
@@ -57,6 +57,7 @@ impl Store {
         let mut store = Store {
             identity,
             notes: Vec::new(),
+            was_cut: is_cut(&*directory, &log)?,
             in_background: Box::new(|task| {
                 task();
                 Box::new(|| ())

@@ -7,6 +7,7 @@
 //! A *slot* is a node's position in `--cluster`. Raft knows a node by its random *node id*, which
 //! belongs to its data directory, so an empty replacement has the same slot but a new id.
 
+mod cut_log;
 pub(crate) mod disk;
 mod network_health;
 pub mod node_driver;

@@ -207,7 +207,7 @@ impl NodeHealth {
         let left_ns = grants_held_ns(node, now);
         if left_ns > 0 {
             let since = if is_restore_pause(node) {
-                "the restore or recovery"
+                "the restore, recovery or log repair"
             } else {
                 "the data was created"
             };

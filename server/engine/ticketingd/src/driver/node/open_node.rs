@@ -18,6 +18,7 @@ use ticketing_node::storage::stop_files::refuse_if_stopped;
 use ticketing_node::storage::store::{Opened, Sizes, Store};
 use ticketing_table::table::TABLE_VERSION;
 
+use super::cut_log;
 use super::disk::{self, nesting};
 use crate::driver::os::socket::Socket;
 use crate::driver::os::system::{clock_ns, random, unix_ms};
@@ -94,9 +95,21 @@ pub fn open_node(
     directory: Arc<dyn Directory>,
     log: Logger,
 ) -> Result<OpenedNode, OpenError> {
-    let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
-    let mut opened = open_store(directory)?;
+    let mut opened = open_store(directory.clone())?;
+    if opened.store.was_cut && settings.cluster.is_none() {
+        cut_log::pause(opened, settings.limits.restart_grace_ms, &log)?;
+        opened = open_store(directory)?;
+    }
+    load_node(settings, opened, log)
+}
+
+fn load_node(
+    settings: &Settings,
+    mut opened: Opened,
+    log: Logger,
+) -> Result<OpenedNode, OpenError> {
+    let label = opened.store.directory().label().to_owned();
     let succession = stored_succession(&mut opened)?;
     let Opened {
         store,
@@ -227,7 +240,9 @@ pub fn check(settings: &Settings, path: &Path, log: &Logger) -> Result<(), Failu
         if !path.exists() {
             return nesting::refuse_if_nested(path);
         }
-        open_node(settings, untouched(path)?, Logger::silent()).map(drop)
+        let directory = untouched(path)?;
+        refuse_if_stopped(&*directory)?;
+        load_node(settings, open_store(directory)?, Logger::silent()).map(drop)
     };
     check().map_err(|error| failure(path, error))
 }
