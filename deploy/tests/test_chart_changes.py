@@ -3,7 +3,8 @@
 import errno
 import re
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -32,14 +33,36 @@ HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 LISTEN = ("TICKETING_LISTEN", "TICKETING_PEER_LISTEN", "TICKETING_HTTP_LISTEN")
 
 
-def upgrade(nodes: int, down: Collection[int], *values: str) -> tuple[int, str]:
-    """Upgrade a release whose pods in `down` aren't ready. Return Helm's exit code and output."""
+def upgrade(
+    nodes: int,
+    down: Collection[int],
+    *values: str,
+    ages_s: Mapping[int, int] | None = None,
+    delay_s: int = 40,
+) -> tuple[int, str]:
+    """Upgrade a release whose pods in `down` aren't ready. Return Helm's exit code and output.
+
+    `ages_s` says for how long each server has been running. The others wait for their image.
+    """
+
+    def state(slot: int) -> dict[str, dict[str, str]]:
+        if slot not in (ages_s or {}):
+            return {"waiting": {"reason": "ImagePullBackOff"}}
+        started = datetime.now(UTC) - timedelta(seconds=ages_s[slot])
+        return {"running": {"startedAt": f"{started:%Y-%m-%dT%H:%M:%SZ}"}}
+
+    server = {"name": "server", "readinessProbe": {"initialDelaySeconds": delay_s}}
+    sidecar = {"name": "proxy", "state": {"running": {"startedAt": "2999-01-01T00:00:00Z"}}}
     pods = [
         {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {"name": f"ticketing-{slot}", "namespace": "prod"},
-            "status": {"conditions": [{"type": "Ready", "status": str(slot not in down)}]},
+            "spec": {"containers": [{"name": "proxy"}, server]},
+            "status": {
+                "conditions": [{"type": "Ready", "status": str(slot not in down)}],
+                "containerStatuses": [sidecar, {"name": "server", "state": state(slot)}],
+            },
         }
         for slot in range(nodes)
     ]
@@ -77,6 +100,37 @@ def test_an_upgrade_keeps_a_majority(nodes: int, down: list[int], is_refused: bo
     if is_refused:
         assert f"not ready: ticketing-{down[0]}" in text
         assert upgrade(nodes, down, "upgradeWithDowntime=true")[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "delay_s", "starting"),
+    [
+        ({0: 1, 1: 1, 2: 1}, 40, "ticketing-0, ticketing-1, ticketing-2"),
+        ({0: 600, 1: 1}, 40, "ticketing-1"),
+        pytest.param({0: 40}, 40, "ticketing-0", id="before the first probe"),
+        pytest.param({0: 100}, 600, "ticketing-0", id="the running pods' own delay"),
+        ({0: 100, 1: 100, 2: 100}, 40, ""),
+    ],
+)
+def test_an_upgrade_waits_for_pods_that_may_be_serving(
+    ages_s: dict[int, int], delay_s: int, starting: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TZ", "Asia/Tokyo")
+    code, text = upgrade(3, [0, 1, 2], ages_s=ages_s, delay_s=delay_s)
+    assert bool(code) == bool(starting), text
+    assert ("delete pod" in text) == (not starting)
+    if starting:
+        assert f"aren't ready yet: {starting}. " in text
+
+
+def test_a_forced_upgrade_does_not_take_new_pods_for_dead() -> None:
+    code, text = upgrade(3, [0, 1, 2], "upgradeWithDowntime=true", ages_s={0: 1, 1: 1, 2: 1})
+    assert code == 0
+    assert "Only if no pod is ready in a few minutes" in text
+
+
+def test_ready_pods_may_be_of_any_age() -> None:
+    assert upgrade(3, [], ages_s={0: 1, 1: 1, 2: 1})[0] == 0
 
 
 def test_the_notes_say_how_to_replace_pods_that_never_became_ready() -> None:

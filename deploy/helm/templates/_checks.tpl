@@ -20,6 +20,33 @@ These checks look at the running cluster. `helm template` can't see it, so there
 {{- join " " $down -}}
 {{- end -}}
 
+{{- /*
+The pods that may be serving although they aren't ready, separated by commas. Kubernetes probes a new container only after the delay
+with which its pod was made. The extra seconds are for that probe and its report.
+*/ -}}
+{{- define "ticketing.starting" -}}
+{{- $starting := list -}}
+{{- range $slot := compact (splitList " " (include "ticketing.down" .)) -}}
+{{- $name := printf "%s-%s" (include "ticketing.name" $) $slot -}}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $name -}}
+{{- $unreadySeconds := 10 -}}
+{{- range dig "spec" "containers" list $pod -}}
+{{- if eq .name "server" -}}
+{{- $unreadySeconds = add $unreadySeconds (dig "readinessProbe" "initialDelaySeconds" 0 .) -}}
+{{- end -}}
+{{- end -}}
+{{- range dig "status" "containerStatuses" list $pod -}}
+{{- $started := dig "state" "running" "startedAt" "" . -}}
+{{- if and (eq .name "server") $started -}}
+{{- if lt (sub (unixEpoch now) (unixEpoch (toDate "2006-01-02T15:04:05Z07:00" $started))) $unreadySeconds -}}
+{{- $starting = append $starting $name -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- join ", " $starting -}}
+{{- end -}}
+
 {{- define "ticketing.checks" -}}
 {{- $name := include "ticketing.name" . -}}
 {{- $nodes := int .Values.nodes -}}
@@ -44,6 +71,12 @@ These checks look at the running cluster. `helm template` can't see it, so there
 {{- if and (eq .name "TICKETING_CLUSTER") (ne (len (splitList "," .value)) $nodes) -}}
 {{- fail (printf "nodes must stay %d (got %d), because a cluster can't change its size. Restore a backup into a new cluster instead: see docs/operate/grow.md" (len (splitList "," .value)) $nodes) -}}
 {{- end -}}
+{{- end -}}
+
+{{- /* Kubernetes 1.37 replaces all unready pods together, even if they serve. */ -}}
+{{- $starting := include "ticketing.starting" $ -}}
+{{- if and $starting (not $.Values.upgradeWithDowntime) -}}
+{{- fail (printf "this upgrade could stop the cluster, because these pods have just started and may be serving, but aren't ready yet: %s. Try again when they are ready. If they keep crashing, add --set upgradeWithDowntime=true" $starting) -}}
 {{- end -}}
 
 {{- /* Kubernetes replaces the last pod first, without looking at the other pods. */ -}}
