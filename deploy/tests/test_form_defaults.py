@@ -117,9 +117,51 @@ def test_the_page_offers_no_first_lock_whose_lease_is_too_long(form: Form) -> No
     assert "lock" in form.fill(mode="memory")
     assert "lock" not in form.fill(restart_grace="10s")
     assert form.page.get_attribute("[name=max-lease]", "placeholder") == "10s"
-    assert "lock" in form.fill(max_lease="1m")
+    assert "lock" in form.fill(restart_grace="0")
+    assert "lock" not in form.fill(max_lease="10s")
 
 
 def test_the_pause_of_memory_mode_follows_a_longer_lease(form: Form) -> None:
     form.fill(mode="memory", max_lease="5m")
     assert form.page.get_attribute("[name=restart-grace]", "placeholder") == "5m"
+
+
+@pytest.mark.parametrize(
+    ("mode", "longest", "limit", "problem"),
+    [
+        ("memory", "30s", "2d", "a key that is still held"),
+        ("memory", "2d", "1h", "would refuse"),
+        ("durable", "2d", "1h", "would refuse"),
+        ("3", "", "10s", "would refuse"),
+        ("memory", "2d", "48h", ""),
+        ("memory", "", "2d", ""),
+        ("memory", "0", "2d", ""),
+        ("durable", "30s", "2d", ""),
+    ],
+)
+def test_the_limit_on_leases_must_suit_the_longest_lease(
+    form: Form, mode: str, longest: str, limit: str, problem: str
+) -> None:
+    blocks = form.fill(mode=mode, restart_grace=longest, max_lease=limit)
+    assert bool(blocks) == (not problem)
+    assert problem in form.problem("max-lease")
+
+
+def test_a_server_on_loopback_pauses_by_default(form: Form) -> None:
+    form.fill(restart_grace="")
+    assert form.page.get_attribute("[name=restart-grace]", "placeholder") == "30s"
+    assert "The first grant comes 30s after the start" in form.page.inner_text(".deploy-result")
+
+
+@pytest.mark.parametrize("platform", ["command", "systemd", "compose"])
+@pytest.mark.parametrize("mode", ["memory", "durable", "3"])
+def test_every_server_is_told_where_its_tickets_are(form: Form, mode: str, platform: str) -> None:
+    blocks = form.fill(mode=mode, platform=platform, **(HOSTS if mode == "3" else {}))
+    starts = [text for name, text in blocks.items() if re.match(r"(command|env|compose).*-", name)]
+    assert starts
+    assert all(re.search(r"--data-dir \S|TICKETING_DATA_DIR(=|: )\S", text) for text in starts)
+
+
+def test_a_durable_server_can_not_have_the_directory_off(form: Form) -> None:
+    assert form.fill(data="off") == {}
+    assert "in memory" in form.problem("data")

@@ -68,7 +68,8 @@ def follow(form: Form, home: Home, size: int, *, has_admin: bool = True) -> str:
     The servers get addresses of their own, because the default ones may be in use.
     """
     hosts = loopback_addresses(size)
-    form.fill(restart_grace="2s", max_lease="1h")
+    # In memory mode, the pause must cover the first lock's lease, unless there is none.
+    form.fill(restart_grace="2s" if has_admin else "0", max_lease="1h")
     blocks = form.paste("host-0", ", ".join(hosts))
     if has_admin:
         ports = {f"admin_{slot}": str(port) for slot, port in enumerate(free_ports(size))}

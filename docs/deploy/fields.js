@@ -35,12 +35,18 @@ function hostField(slot) {
     applies: (plan) => plan.hasHosts && slot < plan.size,
     check(text, plan) {
       if (!hostOf(text) && answersInHost(text, slot, plan.size, false)) return "Press Enter to fill in the fields from this text.";
+      const inTheWay = slotInTheWay(answersInHost(text, slot, plan.size, true) ?? {}, slot, plan.answers);
+      if (inTheWay >= 0) return `This must be one host. As a list, it would replace what you entered for node ${inTheWay}. To paste a list, clear that first.`;
       const problem = text && checkHost(text);
       if (problem) return problem;
-      const { host, machine } = plan.nodes[slot];
-      const isShared = isLoopback(host) || plan.nodes.slice(0, slot).some((node) => node.machine === machine);
+      const { host } = plan.nodes[slot];
       if (plan.platform === "helm" && isLoopback(host)) return "Enter the host that leads to this node.";
-      if (plan.platform === "systemd" && plan.isCluster && isShared) return "With systemd, each node needs its own machine.";
+      if (plan.platform === "systemd" && plan.isCluster && isLoopback(host)) return "With systemd, each node needs its own machine.";
+      const first = plan.nodes.findIndex((node) => node.host === host);
+      if (first < slot && !isLoopback(host)) {
+        const why = plan.platform === "helm" ? "it gets its own load balancer" : "the loss of one machine must not stop two nodes";
+        return `Node ${first} has this host too. Each node needs its own, because ${why}.`;
+      }
       const isOutOfReach = isLoopback(host) && plan.nodes.some((node) => node.host && !isLoopback(node.host));
       return isOutOfReach ? "Enter a host that the other nodes can reach." : "";
     },
@@ -91,6 +97,7 @@ function checkPlace(text, plan) {
  * @param {Plan} plan
  */
 function checkData(text, plan) {
+  if (text === "off") return "With off, the server would keep its tickets only in memory. Name a folder, or choose “In memory”.";
   const hasSiblings = !plan.isNested && plan.nodes.some((node) => plan.sharesMachine(node));
   const lacksName = hasSiblings && /(^|\/)\.{0,2}\/*$/.test(plan.data.replace(/(.)\/+$/, "$1"));
   return checkPlace(text, plan) || (lacksName ? "This must end with a name, because other nodes get folders beside it." : "");
@@ -98,9 +105,23 @@ function checkData(text, plan) {
 
 /** @param {Plan} plan */
 function dataHint(plan) {
-  if (plan.isNested) return "Each node has a folder in it.";
+  const same = "If a server has run here before, name its directory, or its tickets are forgotten.";
+  if (plan.isNested) return `${same} Each node has a folder in it.`;
   const beside = plan.nodes.some((node) => plan.sharesMachine(node));
-  return beside ? "Further nodes on a machine get folders beside it, whose names end with their slots." : "";
+  return beside ? `${same} Further nodes on a machine get folders beside it, whose names end with their slots.` : same;
+}
+
+/**
+ * Returns how --max-lease contradicts the clients' longest lease, or "". A longest lease of 0 declines the pause.
+ * @param {string} text
+ * @param {Plan} plan
+ */
+function checkMaxLease(text, plan) {
+  const [limit, longest] = [text, plan.grace].map(durationMs);
+  const advice = "Clear this field, or change “Longest lease of your clients”.";
+  if (limit < longest) return `The server would refuse your clients' longest lease, which is ${plan.grace}. ${advice}`;
+  const outlastsPause = plan.isMemory && longest > 0 && limit > longest;
+  return outlastsPause ? `A restart pauses for only ${plan.grace}, so the server could then grant a key that is still held. ${advice}` : "";
 }
 
 /**
@@ -120,7 +141,7 @@ function settingField(setting) {
       return (name === "max-lease" && plan.usualMaxLease) || setting.default;
     },
     applies: (plan) => plan.accepts(name),
-    check: (text) => text && checkSetting(setting, text),
+    check: (text, plan) => text && (checkSetting(setting, text) || (name === "max-lease" ? checkMaxLease(text, plan) : "")),
   };
 }
 

@@ -19,9 +19,11 @@ class FieldView {
   constructor(field) {
     const { name, type, options = [] } = field;
     const id = `deploy-${name}`;
-    const shared = { name, "aria-describedby": `${id}-hint ${id}-problem` };
+    const shared = { name, "aria-describedby": `${id}-hint ${id}-notice ${id}-problem` };
     this.field = field;
     this.hint = element("small", { id: `${id}-hint` });
+    /** Says what the form has made of pasted text. */
+    this.notice = element("small", { id: `${id}-notice`, class: "deploy-notice" });
     this.problem = element("small", { id: `${id}-problem`, class: "deploy-problem" });
     this.box = element("div", { class: `deploy-field deploy-${type}` });
     /** @type {(HTMLInputElement | HTMLSelectElement)[]} */
@@ -39,7 +41,7 @@ class FieldView {
       this.controls.push(element("input", { ...shared, id, type, autocapitalize: "off", spellcheck: "false" }));
     }
     if (type !== "radio") this.box.append(element("label", { for: id }, field.label), ...this.controls);
-    this.box.append(this.hint, this.problem);
+    this.box.append(this.hint, this.notice, this.problem);
   }
 
   get text() {
@@ -152,7 +154,8 @@ function showForm(place) {
       box.hidden = views.every((view) => view.box.hidden);
     }
     const summary = problems.length ? `Correct ${problems.length === 1 ? "this field" : "these fields"} first` : "";
-    if (status.textContent !== summary) status.textContent = summary;
+    const news = summary || all.map(({ notice }) => notice.textContent).join("");
+    if (status.textContent !== news) status.textContent = news;
     if (summary) {
       result.replaceChildren(element("h2", {}, summary), element("ul", { class: "deploy-problems" }, ...problems));
     } else {
@@ -173,6 +176,7 @@ function showForm(place) {
     const saved = savedAnswers();
     for (const view of all) {
       view.text = view.field.initial ?? "";
+      view.notice.textContent = "";
       if (!(view.field.name in saved)) continue;
       view.text = saved[view.field.name];
       view.box.closest("details")?.setAttribute("open", "");
@@ -189,9 +193,14 @@ function showForm(place) {
   function spread(source, isPasted) {
     const slot = /^host-(\d)$/.exec(source?.field.name ?? "")?.[1];
     if (!source || !slot || hostOf(source.text)) return false;
-    const answers = answersInHost(source.text, Number(slot), new Plan(answersOf(all)).size, isPasted);
-    if (!answers) return false;
+    const plan = new Plan(answersOf(all));
+    const answers = answersInHost(source.text, Number(slot), plan.size, isPasted);
+    if (!answers || slotInTheWay(answers, Number(slot), plan.answers) >= 0) return false;
     for (const view of all) if (view.field.name in answers) view.text = answers[view.field.name];
+    if (answers.mode) {
+      const hosts = Object.keys(answers).filter((name) => name.startsWith("host-")).map((name) => answers[name]);
+      source.notice.textContent = `Your text was read as a list of ${hosts.length} nodes: ${hosts.join(", ")}. If you meant one host, correct the hosts and “What to run”.`;
+    }
     return true;
   }
 
@@ -200,7 +209,9 @@ function showForm(place) {
     const isPasted = event instanceof InputEvent && event.inputType.startsWith("insertFrom");
     // While someone is typing an address, its port may still be incomplete.
     const isComplete = event.type === "change" || isPasted;
-    const wasSpread = isComplete && spread(all.find(({ controls }) => controls[0] === event.target), isPasted);
+    const source = all.find(({ controls }) => controls.some((control) => control === event.target));
+    if (event.type === "input" && /^(mode|host-)/.test(source?.field.name ?? "")) for (const { notice } of all) notice.textContent = "";
+    const wasSpread = isComplete && spread(source, isPasted);
     // A click on a Copy button would be lost if leaving a field replaced the button.
     if (event.type === "change" && !wasSpread) return;
     update();

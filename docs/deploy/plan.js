@@ -92,12 +92,17 @@ class Plan {
     /** Whether containers publish their ports only on loopback addresses. A server can't see that. */
     this.isPublishedLocally = this.platform === "compose" && this.isLocal;
     this.allowsPlaintext = this.isLocal ? this.isPublishedLocally : Boolean(answers["allow-plaintext"]);
-    this.usualGrace = this.isMemory || this.isExposed ? SERVER.usualLease : "0";
+    this.usualGrace = SERVER.usualLease;
     const maxLease = answers["max-lease"];
     if (this.isMemory && maxLease && durationMs(maxLease) > durationMs(this.usualGrace)) this.usualGrace = maxLease;
     this.grace = answers["restart-grace"] || this.usualGrace;
-    /** Whether the server would refuse the clients' longest lease by default. A grace never raises --max-lease. */
-    this.needsMaxLease = durationMs(this.grace) > durationMs(DEFAULT_MAX_LEASE);
+    /** Whether the first start pauses for so long that the page shows how to skip that. A grown cluster has its data. */
+    this.hasLongPause = !this.isGrown && durationMs(this.grace) > durationMs(SERVER.usualLease);
+    /**
+     * Whether --max-lease must be set to the grace, which never raises its default.
+     * In memory mode, a start without the pause must still refuse leases that would outlast the next pause.
+     */
+    this.needsMaxLease = durationMs(this.grace) > durationMs(DEFAULT_MAX_LEASE) || (this.isMemory && this.hasLongPause);
     /** The value of an empty --max-lease if it follows the grace, or "". */
     this.usualMaxLease = this.needsMaxLease || (this.isMemory && durationMs(this.grace) > 0) ? this.grace : "";
   }
@@ -173,8 +178,8 @@ class Plan {
    * Whether a node with a lower slot runs on the same machine.
    * @param {Member} node
    */
-  sharesMachine({ slot, machine }) {
-    return this.nodes.slice(0, slot).some((node) => this.isLocal || node.machine === machine);
+  sharesMachine({ slot }) {
+    return this.isLocal && slot > 0;
   }
 
   /**

@@ -288,7 +288,7 @@ function lockStep(plan) {
       `When ${plan.isCluster ? "all nodes have" : "the server has"} started, run this in the terminal that has the client variables.` +
       ` It ${plan.isMemory ? "builds the Rust client's example, which " : ""}` +
       "locks the key orders/42, prints its fencing token, and releases it." +
-      (durationMs(plan.grace) > 0 ? ` The first grant comes ${plan.grace} after the start, when any earlier lease would have ended.` : "") +
+      (durationMs(plan.grace) > 0 ? ` The first grant comes ${plan.grace} after the start, when any earlier lease would have ended${plan.hasLongPause ? ", unless you have skipped that pause" : ""}.` : "") +
       (plan.hasHosts ? "" : " The nodes' names resolve only inside Kubernetes, so run this and the last step there.") +
       " If it fails, go on to the check.",
     blocks: [{ id: "lock", name: "First lock", lines }],

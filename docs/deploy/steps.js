@@ -12,6 +12,7 @@
 /** Docker's name for the volume of a durable server, which consists of the project's name and the service's name. */
 const DURABLE_VOLUME = "ticketing_ticketing";
 const BACKUPS = "/var/backups/ticketing";
+const LAST_COMMAND = "The last command restores the pause for later starts, so run it even if an earlier one fails or is interrupted.";
 
 /**
  * Returns a command with one line for each group of words.
@@ -46,6 +47,22 @@ function environmentOf(plan, node) {
 }
 
 /**
+ * Returns the step that replaces the first start, if its pause is long. No saved file may keep a grace of 0.
+ * @param {Plan} plan
+ * @param {string} how
+ * @param {Block[]} blocks
+ * @returns {Step[]}
+ */
+function firstStartSteps(plan, how, blocks) {
+  const text =
+    `The next step starts a ${plan.isCluster ? "cluster" : "server"} that grants nothing for ${plan.grace}${plan.isMemory ? "" : " if it has no data"}.` +
+    " Skipping that pause is safe only if no client can still hold a ticket: these clients have never had a server," +
+    ` or their last one stopped more than ${plan.grace} ago. In that case, run this once instead of the next step. ${how}` +
+    (plan.isMemory ? "" : " If the pause has already begun, a restart does not end it: see “Shorten a pause” in docs/operate/disasters.md.");
+  return plan.hasLongPause ? [{ title: "Only for a new service: skip the first pause", text, blocks }] : [];
+}
+
+/**
  * @param {Plan} plan
  * @returns {Step[]}
  */
@@ -53,10 +70,13 @@ function commandSteps(plan) {
   const program = installed(plan, plan.program);
   /** @param {Member} node */
   const before = (node) => (plan.isMemory ? [] : [`mkdir -p -m 700 ${shellWord(plan.isNested ? plan.data : plan.dataOf(node))}`]);
-  const commands = forEachNode(plan, "command", "Start command", (node) => {
-    const flags = Object.entries(plan.settingsOf(node)).map(([name, value]) => [`--${name}`, value]);
+  /** @type {(node: Member, changes?: Settings) => string[]} */
+  const command = (node, changes) => {
+    const flags = Object.entries({ ...plan.settingsOf(node), ...changes }).map(([name, value]) => [`--${name}`, value]);
     return [...before(node), ...commandLines([[program], ...flags])];
-  });
+  };
+  const commands = forEachNode(plan, "command", "Start command", command);
+  const first = forEachNode(plan, "first", "First start", (node) => command(node, { "restart-grace": "0" }));
   const files = plan.nodes.flatMap((node) => {
     const name = plan.isCluster ? `node${node.slot}.env` : "ticketing.env";
     const start = [...before(node), `(set -a; . ./${name}; exec ${program})`];
@@ -67,6 +87,7 @@ function commandSteps(plan) {
   });
   const text = `Run ${plan.isCluster ? "each command" : "this"} in its own terminal, and leave it running.`;
   return [
+    ...firstStartSteps(plan, `${text} Use the next step for every later start.`, first),
     { title: plan.isCluster ? "Start the nodes" : "Start the server", text, blocks: commands },
     { title: "Or start from an environment file", blocks: files, isFolded: true },
   ];
@@ -90,27 +111,27 @@ function systemdSteps(plan) {
     : { id: "unit", name: "ticketing.service", lines: wholeUnit };
   const [folder, data] = [plan.folder, plan.data].map(shellWord);
   const hasOwnData = !plan.isMemory && plan.data !== SERVER.stateDirectory;
-  const lines = [
+  const installSettings = "install -D -m 644 ticketing.env /etc/ticketing/environment";
+  const prepare = [
     ...(plan.isPackaged ? [] : ["id ticketing || useradd --system --user-group ticketing"]),
     `install -D -m 640 -g ticketing -t ${folder} ${madeFiles(plan)}`,
     ...(hasOwnData ? [`test -d ${data} || install -d -m 700 -o ticketing ${data}`] : []),
-    "install -D -m 644 ticketing.env /etc/ticketing/environment",
+    installSettings,
     plan.isPackaged ? "install -D -m 644 -t /etc/systemd/system/ticketing.service.d local.conf" : "install -m 644 ticketing.service /etc/systemd/system/",
     "systemctl daemon-reload",
     "systemctl enable ticketing",
-    // Unlike start, restart also applies new settings to a service that is already running.
-    "systemctl restart ticketing",
   ];
+  // Unlike start, restart also applies new settings to a service that is already running.
+  const start = "systemctl restart ticketing";
+  const first = [...prepare, "echo TICKETING_RESTART_GRACE=0 >> /etc/ticketing/environment", start, installSettings];
+  const text =
+    `Run this as root${plan.isCluster ? " on each machine" : ""}.` +
+    (hasOwnData ? " If the data directory exists, it must belong to the user ticketing." : "");
   const files = forEachNode(plan, "environment", "ticketing.env", (node) => environmentOf(plan, node));
   return [
     { title: "Save the files", blocks: [...files, unit] },
-    {
-      title: "Start the service",
-      text:
-        `Run this as root${plan.isCluster ? " on each machine" : ""}.` +
-        (hasOwnData ? " If the data directory exists, it must belong to the user ticketing." : ""),
-      blocks: [{ id: "start", name: "Commands as root", lines }],
-    },
+    ...firstStartSteps(plan, `${text} ${LAST_COMMAND}`, [{ id: "first", name: "First start as root", lines: first }]),
+    { title: "Start the service", text, blocks: [{ id: "start", name: "Commands as root", lines: [...prepare, start] }] },
   ];
 }
 
@@ -201,17 +222,17 @@ function imageStep(plan) {
 /**
  * Returns the command that starts the containers, unless a new cluster would ignore the tickets of a durable server.
  * @param {Plan} plan
+ * @param {string[]} up
  */
-function composeUp(plan) {
-  const up = "docker compose up --detach --wait";
-  if (!plan.isCluster || plan.isGrown) return [up];
+function composeUp(plan, up) {
+  if (!plan.isCluster || plan.isGrown) return up;
   const advice = `The volume ${DURABLE_VOLUME} has the tickets of a durable server. Say so on the Deploy page, or remove the volume.`;
   return [
     "volumes=$(docker volume ls --quiet)",
     `if echo "$volumes" | grep -qx ${DURABLE_VOLUME} && ! echo "$volumes" | grep -q '^ticketing.*_node[0-9]$'; then`,
     `  echo ${shellWord(advice)}; false`,
     "else",
-    `  ${up}`,
+    ...up.map((line) => `  ${line}`),
     "fi",
   ];
 }
@@ -224,14 +245,19 @@ function composeSteps(plan) {
   const blocks = plan.isLocal
     ? [{ id: "compose-0", name: "compose.yaml", lines: composeFile(plan, plan.nodes) }]
     : forEachNode(plan, "compose", "compose.yaml", (node) => composeFile(plan, [node]));
-  const lines = [
-    `sudo install -D -m 400 -o ${SERVER.imageUser} -t ${shellWord(plan.folder)} ${madeFiles(plan)}`,
-    ...composeUp(plan),
-  ];
+  const install = `sudo install -D -m 400 -o ${SERVER.imageUser} -t ${shellWord(plan.folder)} ${madeFiles(plan)}`;
+  const up = "docker compose up --detach --wait";
+  const lines = [install, ...composeUp(plan, [up])];
+  const withoutPause = [`sed 's/RESTART_GRACE: .*/RESTART_GRACE: "0"/' compose.yaml |`, "  docker compose --file - up --detach --wait"];
+  const first = { id: "first", name: "First start", lines: [install, ...composeUp(plan, [...withoutPause, up])] };
   const text = blocks.length > 1 ? "Run this on all machines at once, because no node is ready before all have started." : "";
+  const unskippable =
+    `The server grants nothing for ${plan.grace} after every start. Skipping even the first pause is unsafe,` +
+    " because Docker would restart the container without it. Choose “Durable server” to avoid the pauses.";
   return [
     { title: "Save the file", blocks },
-    { title: "Start the containers", text, blocks: [{ id: "start", name: "Start commands", lines }] },
+    ...(plan.isMemory ? [] : firstStartSteps(plan, `${text} ${LAST_COMMAND}`.trim(), [first])),
+    { title: "Start the containers", text: plan.isMemory && plan.hasLongPause ? unskippable : text, blocks: [{ id: "start", name: "Start commands", lines }] },
     ...(plan.isMemory ? [] : [composeAdminStep(plan)]),
   ];
 }
@@ -306,14 +332,18 @@ function helmSteps(plan) {
       ["kubectl", "--namespace", plan.namespace, "create", "secret", "generic", name],
       ...Object.entries(files).map(([key, file]) => ["--from-file", `${key}=secrets/${file}`]),
     ]);
-  const lines = [
+  const prepare = [
     `kubectl create namespace ${plan.namespace}`,
     ...createSecret("ticketing-secrets", { clients, nodes, ...(access && { access }), ...Object.fromEntries(Object.values(more).map((file) => [file, file])) }),
     ...(plan.hasTls ? createSecret("ticketing-tls", { "tls.crt": "server.pem", "tls.key": "server.key", "ca.crt": "ca.pem" }) : []),
-    `helm install ticketing ./${CLONE}/deploy/helm --namespace ${plan.namespace} --values values.yaml`,
   ];
+  const release = `ticketing ./${CLONE}/deploy/helm --namespace ${plan.namespace} --values values.yaml`;
+  const lines = [...prepare, `helm install ${release}`];
+  const wait = "--wait --timeout 15m";
+  const first = [...prepare, `helm install ${release} \\`, `  --set restartGrace=0s ${wait} &&`, `helm upgrade ${release} \\`, `  ${wait}`];
   return [
     { title: "Save the values", blocks: [{ id: "values", name: "values.yaml", lines: yamlLines(values) }] },
+    ...firstStartSteps(plan, LAST_COMMAND, [{ id: "first", name: "First Helm commands", lines: first }]),
     { title: "Install the chart", text: `For backups and recovery, see ${CLONE}/docs/kubernetes.md.`, blocks: [{ id: "start", name: "Helm commands", lines }] },
   ];
 }
