@@ -120,6 +120,24 @@ def test_a_heavy_table_takes_resent_requests(node_kind: Program) -> None:
     assert host.node.table.counts().attached == 1
 
 
+def test_a_connection_is_read_once_its_clients_earlier_requests_are_applied(
+    node_kind: Program,
+) -> None:
+    """REQ-ACQUIRE-HELD: until then, a resent request looks like a new one, and could be refused."""
+    network = founded(node_kind, 3, Limits(weight=3))
+    host = network.leader()
+    old, _ = host.welcome(client=1, version=5)
+    host.feed(old, share(1, b"a") + share(2, b"b"))
+    resending, _ = host.welcome(client=1, connection=2, version=5)
+    newcomer, _ = host.welcome(client=2, version=5)
+    assert host.node.serving.part_bytes(newcomer.number)
+    assert not host.node.serving.part_bytes(resending.number)
+    network.settle()
+    host.feed(resending, share(1, b"a") + share(2, b"b") + share(3, b"c"))
+    assert host.node.serving.part_bytes(resending.number)
+    assert replies(network, resending) == [("overloaded", 3), ("granted", 1), ("granted", 2)]
+
+
 def test_waiting_sets_leave_a_quarter_of_the_room_to_others(node_kind: Program) -> None:
     network = founded(node_kind, 3, Limits(weight=22))
     host = network.leader()

@@ -335,3 +335,24 @@ def test_the_compiled_table_reads_smaller_parts_while_a_set_waits() -> None:
     driver.turn()
     assert driver.dispatcher.part_bytes(waiter.number) == PART_BYTES_OF_SETS < PART_BYTES
     assert not driver.dispatcher.late
+
+
+@pytest.mark.parametrize("weight", [4, 2], ids=["crowded", "heavy"])
+def test_a_backlog_of_sets_keeps_only_sets_from_waiting(weight: int) -> None:
+    driver = Driver(Limits(weight=weight))
+    holder, waiter = driver.connect(1), driver.connect(2)
+    driver.hold(holder)
+    backlog = driver.acquire(waiter, [b"k", b"l", b"m"])
+    driver.turn()
+    driver.acquire(waiter, b"k")
+    refused = driver.acquire(waiter, [b"k", b"l"])
+    driver.turn()
+    assert only(waiter) == ("overloaded", {"request_id": refused})
+    events = [e.fields for e in driver.dispatcher.take_events() if e.name == "limit_reached"]
+    assert [(fields["resource"], fields["limit"]) for fields in events] == [("waiters", 2)]
+
+    driver.request(waiter, "cancel", acquire_id=backlog, key=b"k")
+    driver.turn()
+    driver.acquire(waiter, [b"k", b"l"])
+    driver.turn()
+    assert names(waiter) == ["cancelled"]

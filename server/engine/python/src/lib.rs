@@ -134,6 +134,10 @@ impl PyTable {
         self.change(|table, _| table.pause_end = Some(until_ns))
     }
 
+    fn admit_waiting_sets(&mut self, admits: bool) {
+        self.table.admits_waiting_sets = admits;
+    }
+
     fn report_slow_holds(&mut self, over_ms: u64) -> PyResult<()> {
         self.change(|table, _| table.report_slow_holds(over_ms))
     }
@@ -406,7 +410,7 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 11;
+    const INTERFACE: u32 = 12;
 
     #[pymodule_export]
     use super::inspect::{

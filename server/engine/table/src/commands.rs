@@ -377,9 +377,9 @@ impl Table {
         requested: &RequestKeys,
         same_id: usize,
     ) -> Option<(&'static str, u64)> {
-        let limit = self.limits.waiters();
-        if self.waiters.len() as u64 >= limit {
-            return Some(("waiters", limit));
+        let (waiters, limit) = (self.waiters.len() as u64, self.limits.waiters());
+        if waiters >= limit || (requested.count > 1 && !self.admits_waiting_sets) {
+            return Some(("waiters", waiters.min(limit)));
         }
         let limit = self.limits.waiters_per_key();
         let is_full = |&cell: &u32| {

@@ -101,6 +101,8 @@ pub struct Table {
     pub refused: Vec<(u64, Vec<u8>)>,
     pub counts: Counts,
     pub limits: Limits,
+    /// Whether further sets may wait. Only memory mode may clear this: no log or image records it.
+    pub admits_waiting_sets: bool,
     /// Whether `configure` or `begin_term` has run. Only the first call starts a restart grace.
     pub is_configured: bool,
     /// The version of the rules and of the image. It never falls.
@@ -186,6 +188,7 @@ impl Table {
             refused: Vec::new(),
             counts: Counts::default(),
             limits,
+            admits_waiting_sets: true,
             is_configured: false,
             version: 1,
             term: 0,

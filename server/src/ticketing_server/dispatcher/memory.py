@@ -53,7 +53,7 @@ class MemoryDispatcher(BaseDispatcher):
         self.table = table_type(first_token)
         self._inbox = self.table.inbox()
         self.late = self._inbox.late
-        self._load = Load.LIGHT
+        self._was_heavy = False
 
     # Called by the driver
 
@@ -73,7 +73,6 @@ class MemoryDispatcher(BaseDispatcher):
         """See `Dispatcher.configure`."""
         super().configure(limits, secrets, now_ns)
         self.table.configure(limits, now_ns)
-        self._load = Load.LIGHT
 
     def part_bytes(self, connection: int) -> int:
         """See `Dispatcher.part_bytes`."""
@@ -106,13 +105,12 @@ class MemoryDispatcher(BaseDispatcher):
         """Under a cap on memory, admit only what the table's load has room for."""
         limits = self._limits
         load = load_of(self.table, limits)
-        if load is self._load is Load.LIGHT:
-            return
-        self._load = load
-        if load is not Load.LIGHT:
-            limits = replace(limits, waiters=min(limits.waiters, self.table.all_waiters))
+        self.table.admit_waiting_sets(load is Load.LIGHT)
         if load is Load.HEAVY:
             limits = replace(limits, held_keys=min(limits.held_keys, self.table.held_keys))
+        elif not self._was_heavy:
+            return
+        self._was_heavy = load is Load.HEAVY
         self.table.configure(limits, now_ns)
 
     # Connections

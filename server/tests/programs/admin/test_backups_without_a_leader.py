@@ -11,10 +11,14 @@ from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.admin.cli.errors import DONE, REFUSED
 from ticketing_server.cluster import snapshot_file
 
-from tests.patience import wait_until_ready
+from tests.patience import readiness, wait_until_ready
 from tests.programs.admin_tool import Tool, at, give_lead
+from tests.programs.durable_servers import FILLER
+from tests.programs.flood import flooder
 from tests.programs.full_follower import with_a_full_follower
-from tests.programs.servers import ADMIN, Cluster, status
+from tests.programs.servers import ADMIN, Cluster, state, status
+from tests.programs.system_faults import SystemFaults
+from tools.testing.small_disks import small_disk
 
 pytestmark = pytest.mark.slow
 
@@ -128,3 +132,31 @@ def test_a_follower_with_a_full_disk_warns(program: list[str], tool: Tool, tmp_p
         ballast.unlink()
         wait_until_ready(*cluster.nodes)
         assert "warning" not in tool.from_json("snapshot", str(tmp_path / "new"), *where)
+
+
+def test_a_follower_whose_write_waits_for_space_refuses_at_once(
+    program: list[str], tool: Tool, tmp_path: Path
+) -> None:
+    with small_disk(tmp_path / "2", 24) as disk, Cluster(program, tmp_path, **ADMIN) as cluster:
+        leader, _, follower = cluster.nodes
+        follower.program = [*disk.prefix, *program]
+        faults = SystemFaults(tmp_path / "faults", follower)
+        cluster.start()
+        give_lead(cluster, 0)
+        with flooder(leader) as client:
+            client.execute(FILLER * 7)
+            eventually(lambda: state(follower) == state(leader), "the follower has caught up")
+            ballast = disk.fill()
+            # The follower applies more than its log's file has room for, before it finds that out.
+            faults.delay_syncs(10 * WAIT_S)
+            client.execute(FILLER * 16)
+            client.execute([FILLER[0]])
+            eventually(lambda: state(follower) == state(leader), "the follower has applied it")
+        faults.delay_syncs(0)
+        eventually(lambda: readiness(follower) == "the disk is full", "the write fails")
+        words = ("snapshot", str(tmp_path / "backup"), *at(follower))
+        assert "the disk is full, so back up another node" in tool.refusal(REFUSED, *words)
+
+        ballast.unlink()
+        wait_until_ready(follower)
+        tool.output(*words)

@@ -1,6 +1,7 @@
 """Tests that a server that a leak has filled survives its ordinary work under `ulimit -d`."""
 
 import re
+import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count, cycle, islice
@@ -10,11 +11,13 @@ import pytest
 from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.protocol import constants_gen as c
 
+from tests.plain_client import PlainClient
 from tests.programs.admin_tool import back_up
 from tests.programs.durable_servers import KEEPS_WAITERS, answer, durable, tear_log
 from tests.programs.flood import HOUR_MS, acquire, flooder, release, share
 from tests.programs.marks import only_ticketingd, sampled_in_python
 from tests.programs.servers import ADMIN, PYTHON, Cluster, Server, gauge
+from tests.programs.system_faults import SystemFaults
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs_proc]
 
@@ -130,12 +133,37 @@ def test_a_backlog_of_sets_leaves_room_for_other_keys(
     settings = {"data_dir": str(tmp_path / "data") if is_on_disk else "off", **KEEPS_WAITERS}
     with Server(with_admin_cap(program), **settings, **ADMIN) as server:
         with flooder(server) as client:
-            client.execute(acquire(next(REQUEST_IDS), b"busy/%d" % n) for n in range(15_000))
+            # With fewer, pairs would reach the limit on waiters first.
+            client.execute(acquire(next(REQUEST_IDS), b"busy/%d" % n) for n in range(21_000))
         leak(server)
         assert answer(server, b"free") == c.REPLY_GRANTED
         with flooder(server) as client:
             pair = acquire(next(REQUEST_IDS), b"from", b"to")
             assert list(client.execute([pair])) == [c.REPLY_GRANTED]
+            assert list(client.execute([acquire(1, b"busy/0", b"busy/1")])) == [c.REPLY_OVERLOADED]
+            assert not client.execute(acquire(2 + n, b"busy/%d" % n) for n in range(100))
+
+
+def test_a_resent_request_is_not_refused_while_its_first_copy_is_in_the_log(
+    program: list[str], tmp_path: Path
+) -> None:
+    """REQ-ACQUIRE-HELD: the call would fail, and nobody would release its key."""
+    sync_s = 1
+    server = durable(capped(program, 128 if program == PYTHON else CAP_MIB), tmp_path / "data")
+    faults = SystemFaults(tmp_path / "faults", server)
+    with server, PlainClient(server.address) as first:
+        token = first.hold(b"wanted", lease_ms=HOUR_MS)
+        send_until_refused(server, (share(next(REQUEST_IDS), key(n), limit=3) for n in count()))
+        faults.delay_syncs(sync_s)
+        first.socket.sendall(release(2, token, b"wanted"))
+        # The key is still in use, so the request is admitted, and follows in the next sync.
+        time.sleep(sync_s / 2)
+        first.socket.sendall(acquire(3, b"wanted"))
+        assert first.read_frame()[0] == c.REPLY_RELEASED
+        with PlainClient(server.address, hello=False) as second:
+            assert second.say_hello("", "test", client_id=1, number=2)[0] == c.REPLY_WELCOME
+            replies = second.execute([acquire(3, b"wanted"), acquire(4, b"new")])
+            assert sorted(replies) == [c.REPLY_GRANTED, c.REPLY_OVERLOADED]
 
 
 @EACH_LEAK

@@ -36,7 +36,8 @@
 //! - The rest of the handshake, redirects to another node, replies to pings, and signs of life.
 //! - Refusals of requests that never reach the lock table: a frame can't be parsed, the node
 //!   doesn't lead, a standalone server can't write its log, or the table version is too low.
-//!   `refuse_overload` also answers "overloaded" without an entry, from the applied table.
+//!   `refuse_overload` also answers "overloaded" without an entry, from the applied table. That
+//!   table has all requests of the client's earlier connections; see `Served::is_late`.
 //! - The status, the metrics, and the administration service's listings and backups. They read this
 //!   node's applied state, which may be stale.
 //!

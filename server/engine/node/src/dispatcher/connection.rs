@@ -61,6 +61,9 @@ impl Identity {
 pub(crate) struct Served {
     /// Whether its requests go into the log.
     pub serves: bool,
+    /// Whether its input waits until the commands of its client's earlier connections are applied.
+    /// Only then can `refuse_overload` recognise a resent request.
+    pub is_late: bool,
     /// Whether the entry with its end has been applied.
     pub is_detached: bool,
     /// The slot of the last leader that the client was told about.

@@ -151,9 +151,7 @@ impl<S> MemoryDispatcher<S> {
             let table = &mut self.mode.table;
             let mut limits = self.limits;
             let load = limits.load_of(table);
-            if load != Load::Light {
-                limits.waiters = limits.waiters.min(table.waiters.len() as u64);
-            }
+            table.admits_waiting_sets = load == Load::Light;
             if load == Load::Heavy {
                 limits.held_keys = limits.held_keys.min(table.held_keys as u64);
             }

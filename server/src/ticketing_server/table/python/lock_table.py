@@ -228,7 +228,7 @@ class LockTable(TimedTable):
         is_free = self._are_free(keys, limit)
         # A shared request is refused even if it would wait, because its grant adds a held key.
         if (is_free or limit > 1) and self.held_keys + len(keys) > self._limits.held_keys:
-            self._overloaded(link, op, request_id, "held_keys")
+            self._overloaded(link, op, request_id, "held_keys", self._limits.held_keys)
         elif is_free:
             token = self._hold(link.client, request_id, keys, limit, lease_ms, now)
             link.out += GRANTED, request_id, token, NOT_WAITED

@@ -29,9 +29,12 @@ impl<S> Dispatcher<S, Serving> {
             answered.push(connection.number);
         });
         self.mode.answered = answered;
-        for run in runs.iter().filter(|run| run.kind == batch::DETACH) {
+        let opens_or_ends = |run: &&TurnRun| matches!(run.kind, batch::CONNECT | batch::DETACH);
+        for run in runs.iter().filter(opens_or_ends) {
             if let Some(handle) = self.handle_of(run.number) {
-                self.connections[handle].served.is_detached = true;
+                let served = &mut self.connections[handle].served;
+                served.is_late = false;
+                served.is_detached = run.kind == batch::DETACH;
             }
         }
         let table = &mut self.mode.replica.table;
