@@ -4,6 +4,7 @@ import struct
 from contextlib import closing
 from pathlib import Path
 
+from ticketing_conformance.polling import WAIT_S, eventually
 from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.driver.disk.real_directory import RealDirectory
@@ -15,7 +16,7 @@ from ticketing_server.storage.store import Store
 
 from tests.plain_client import PlainClient
 from tests.programs.flood import CLIENT_IDS, HOUR_MS, acquire, flooder, frame, long_keys
-from tests.programs.servers import Server
+from tests.programs.servers import Server, gauge
 
 FILLER = [acquire(1 + number, *long_keys(0, 16), wait_ms=0) for number in range(100)]
 """Requests that add 200 KB to the log, but at most one ticket to the table."""
@@ -80,6 +81,12 @@ def tear_log(path: Path) -> None:
     with max(path.glob("wal-*")).open("r+b") as segment:
         segment.seek(len(segment.read().rstrip(b"\0")) + 100)
         segment.write(b"torn")
+
+
+def wait_for_grants(server: Server) -> None:
+    """Wait until the pause after a torn write, if there was one, is over."""
+    wait_s = c.CLIENT_LEASE_MS_DEFAULT / 1_000 + WAIT_S
+    eventually(lambda: not gauge(server, "grants_paused_seconds"), "the pause ends", wait_s)
 
 
 def answer(server: Server, key: bytes) -> int:

@@ -272,11 +272,12 @@ def test_a_torn_write_is_kept_aside_and_leftovers_are_removed(
         assert contents(path) == {path / old.name: data for old, data in contents(torn).items()}
         with durable(command, path, log_format="json") as server:
             assert answer(server, b"whole") == c.REPLY_TIMED_OUT
-            assert answer(server, b"torn") == c.REPLY_GRANTED
+            assert (gauge(server, "held_keys"), answer(server, b"torn")) == (1, c.REPLY_TIMED_OUT)
             server.terminate()
             (aside,) = path.glob("torn*")
             modes = {file.name: file.stat().st_mode for file in [path, *path.iterdir()]}
-            results.append((events(server), aside.read_bytes(), modes))
+            said = [line for line in events(server) if line["event"] != "grants_held"]
+            results.append((said, aside.read_bytes(), modes))
     assert results[0][0]
     assert results[1] == results[0]
 

@@ -18,7 +18,14 @@ from ticketing_server.protocol import formats_gen as f
 
 from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL
-from tests.programs.durable_servers import FILLER, durable, holder_tokens, inspect, make_table_large
+from tests.programs.durable_servers import (
+    FILLER,
+    durable,
+    holder_tokens,
+    inspect,
+    make_table_large,
+    wait_for_grants,
+)
 from tests.programs.flood import acquire, flooder, release
 from tests.programs.marks import starts_both
 from tests.programs.servers import PYTHON, Server
@@ -181,6 +188,7 @@ def test_no_grant_is_lost_and_no_token_falls(
                 server.wait_ready()
                 reading_s[name] = time.monotonic() - begun_s
                 ledger.check(server)
+                wait_for_grants(server)
                 if turn >= LARGE_FROM_TURN and not is_large:
                     make_table_large(server)
                     is_large = True
@@ -188,9 +196,11 @@ def test_no_grant_is_lost_and_no_token_falls(
             assert not +ledger.faults, f"in turn {turn}:\n{server.log}"
         kills.update([f"{name} in {moment}", *leftovers(tmp_path)])
     for command in commands.values():
-        with durable(command, tmp_path) as server, flooder(server) as client:
+        with durable(command, tmp_path) as server:
             ledger.check(server)
-            ledger.work(client)
+            wait_for_grants(server)
+            with flooder(server) as client:
+                ledger.work(client)
     print(f"\n{turns} kills: {dict(sorted(kills.items()))}\n{dict(ledger.counts)}")
     assert not +ledger.faults
 
