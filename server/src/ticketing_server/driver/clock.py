@@ -17,25 +17,33 @@ def without_gains(read: Callable[[int], int]) -> Callable[[], int]:
     clocks are slowed together with the server's.
     """
     boot, slewed, raw = time.CLOCK_BOOTTIME, time.CLOCK_MONOTONIC, time.CLOCK_MONOTONIC_RAW
-    gained_ns = due_ns = last_ns = 0
+    # Until the boot clock reaches the first value, subtract the second, but return at least the
+    # third. They change together, so that most calls need no lock.
+    period = (0, 0, 0)
     lead_ns = sys.maxsize
     lock = Lock()
 
-    def clock_ns() -> int:
-        nonlocal gained_ns, due_ns, last_ns, lead_ns
+    def compare(now_ns: int) -> tuple[int, int, int]:
+        nonlocal period, lead_ns
         with lock:
-            now_ns = read(boot)
+            due_ns, gained_ns, least_ns = period
             if now_ns >= due_ns:
                 # The process may be interrupted between two readings, so they only give bounds for
                 # the slewed clock's lead. A change counts once it is certain.
                 before_ns, raw_ns, after_ns = read(slewed), read(raw), read(slewed)
                 gain_ns = max(0, before_ns - raw_ns - lead_ns)
-                gained_ns += gain_ns
                 lead_ns = min(lead_ns + gain_ns, after_ns - raw_ns)
-                due_ns = now_ns + _COMPARE_NS
-            if now_ns - gained_ns > last_ns:
-                last_ns = now_ns - gained_ns
-            return last_ns
+                least_ns = max(least_ns, due_ns - gained_ns)
+                period = (now_ns + _COMPARE_NS, gained_ns + gain_ns, least_ns)
+            return period
+
+    def clock_ns() -> int:
+        now_ns = read(boot)
+        due_ns, gained_ns, least_ns = period
+        if now_ns >= due_ns:
+            _, gained_ns, least_ns = compare(now_ns)
+        now_ns -= gained_ns
+        return now_ns if now_ns > least_ns else least_ns
 
     return clock_ns
 
