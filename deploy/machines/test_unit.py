@@ -103,7 +103,6 @@ def test_a_line_that_systemd_would_drop_keeps_the_server_from_starting(
     eventually(lambda: "line is a comment" in journal(machine, "-p err"), "the refusal is logged")
     restart_with(others, code=1)
     restart_with(f"TICKETING_DATA_DIR=off\n{others}", code=0)
-    eventually(lambda: "runs in memory" in journal(machine, "-p warning"), "the server warns")
     quoted = line.replace("=", '="') + '"'
     restart_with(f"\ufeff# A comment\n{quoted}\n{others}".replace("\n", "\r\n"), code=0)
     client.expect_held("held")

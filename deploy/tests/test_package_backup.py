@@ -251,7 +251,7 @@ def test_wrong_settings_for_backups_are_named(backups: Backups) -> None:
     assert not backups.folder.exists()
 
 
-def test_a_server_with_the_default_data_directory_is_backed_up(backups: Backups) -> None:
+def test_a_server_whose_directory_is_set_elsewhere_is_backed_up(backups: Backups) -> None:
     said = backups.run(2, TICKETING_DATA_DIR="", BACKUP_DIR="/var/lib/ticketing/data/backups")
     assert "outside the data directory" in said
     backups.run(TICKETING_DATA_DIR="")

@@ -61,6 +61,29 @@ def test_the_installation_says_what_the_settings_of_1_0_0_lack(site: Site) -> No
     assert "TICKETING_DATA_DIR=off" in configure_package(host)
 
 
+def test_the_installation_names_the_directory_that_was_the_default(site: Site) -> None:
+    host = site.add(0)
+    settings, drop_in = "/etc/ticketing/environment", "/etc/systemd/system/ticketing.service.d"
+    host.run(f"sed '/^# Cluster/,$d' deploy/package/environment > {settings}")
+    host.set(restart_grace="0", data_dir="/var/lib/ticketing/data")
+    site.start([host])
+    site.take("held")
+    assert configure_package(host) == ""
+
+    host.run(f"sed -i 's/^TICKETING_DATA_DIR/#&/' {settings}")
+    assert "now names" not in configure_package(host)
+    host.run(f"sed -i /TICKETING_DATA_DIR/d {settings}; mkdir -p {drop_in}")
+    host.run(f"echo Environment=TICKETING_DATA_DIR=/srv/locks > {drop_in}/data.conf")
+    assert "Unless a drop-in corrects it" in configure_package(host)
+    host.run(f"rm -r {drop_in}; ! grep TICKETING_DATA_DIR {settings}")
+
+    assert configure_package(host).endswith("has been using: /var/lib/ticketing/data\n")
+    assert configure_package(host) == ""
+    host.run("systemctl restart ticketing")
+    host.wait_until_ready()
+    assert site.is_refused("held")
+
+
 @follows("upgrade.md", RESTART, "upgrade.md#going-back")
 def test_the_last_release_is_upgraded_and_comes_back_node_by_node(
     site: Site, reader: Reader

@@ -74,10 +74,11 @@ def test_the_servers_install_as_their_pages_say(tmp_path: Path) -> None:
     install = install.replace("/usr/local/bin", str(system)).replace("/opt/", f"{system}/opt-")
     others = "".join(f"{system}/ticketing{name} --help\n" for name in ("", "-admin", "-server"))
     unpack = f"tar -C {system} --strip-components 1 -xf packages/ticketingd/*.tar.gz\n"
-    daemon = f"{build}{unpack}{install}{others}{system}/bin/ticketingd"
+    trial = "--data-dir off --restart-grace 0"
+    daemon = f"{build}{unpack}{install}{others}{system}/bin/ticketingd {trial}"
     clone = quickstart.fresh_clone(tmp_path)
     environment = quickstart.new_user(tmp_path / "home")
-    compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native"
+    compiled = f". .venv/bin/activate\n{table}ticketing-server --engine native {trial}"
     for start in (python, compiled, daemon):
         assert takes_a_lock(start, clone, environment)
 

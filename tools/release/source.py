@@ -24,7 +24,7 @@ server:
 python3 -m venv .venv
 . .venv/bin/activate
 pip install "ticketing-server[fast,admin]" ticketing-client
-ticketing-server
+ticketing-server --data-dir off --restart-grace 0
 ```
 """,
     "server/engine/README.md": """\

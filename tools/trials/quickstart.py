@@ -27,7 +27,7 @@ from ticketing_server.testing import free_ports
 from tools.release.source import snapshot_to
 from tools.testing.code_blocks import parse_blocks
 
-SERVERS = ("ticketing-server", "nox -s serve")
+SERVERS = ("ticketing-server --data-dir off --restart-grace 0", "nox -s serve")
 """Commands that start a server.
 
 If a shell block in the README ends with one of these commands, the server is left running for the

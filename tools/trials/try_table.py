@@ -24,7 +24,7 @@ def main() -> int:
                 print(f"--engine {setting}: {running}, token {ticket.token}")
             if running != engine or f"{engine}: " not in server.log:
                 sys.exit(f"--engine {setting} must run {engine}:\n{server.log}")
-    command = [*ServerProcess.command(), "--engine", "native", "--check"]
+    command = [*ServerProcess.command(), "--engine", "native", "--listen=127.0.0.1:0", "--check"]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=30)
     print(checked.stdout, checked.stderr, sep="", end="")
     if expected == "native":

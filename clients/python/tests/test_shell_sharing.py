@@ -82,6 +82,7 @@ def test_paused_grants_are_no_conflict() -> None:
             assert (done.returncode, done.stdout) == (69, "")
             assert "ticketing: '注文/42'" in done.stderr
             assert "paused grants" in done.stderr
+            assert "a trial server skips this with --data-dir off --restart-grace 0" in done.stderr
 
 
 def test_a_refused_inspection_leaves_the_wait_alone_but_is_no_conflict() -> None:

@@ -6,20 +6,20 @@ import pytest
 from ticketing_server.settings import hints
 from ticketing_server.settings import load as settings_load
 from ticketing_server.settings.addresses import Address
-from ticketing_server.settings.load import ADMIN_SECRET_ENV, SettingsError, gather, load
+from ticketing_server.settings.load import ADMIN_SECRET_ENV
 from ticketing_server.settings.table import Settings
+
+from tests.settings.loading import refusal_of, settings_of
 
 SECRET = "a-secret-of-administration"
 
 
 def given(flags: dict[str, str], env: dict[str, str] | None = None) -> Settings:
-    return load(gather({name: [text] for name, text in flags.items()}, env or {}))
+    return settings_of(env, **flags)
 
 
 def refusal(flags: dict[str, str], env: dict[str, str] | None = None) -> str:
-    with pytest.raises(SettingsError) as refused:
-        given(flags, env)
-    return str(refused.value)
+    return refusal_of(env, **flags)
 
 
 def test_it_is_off_unless_asked_for() -> None:

@@ -54,8 +54,8 @@ def command_without(module: str) -> list[str]:
     [
         ("ticketing-server", "--lissen", ""),
         ("ticketing-server", "certificates", ""),
-        ("ticketing-server", "--max-lease 30", " --print-settings"),
-        ("ticketing-server", "--secret-file missing", " --print-settings"),
+        ("ticketing-server", "--max-lease 30", " --data-dir off --print-settings"),
+        ("ticketing-server", "--secret-file missing", " --data-dir off --print-settings"),
         ("ticketing-admin", "force-release", ""),
         pytest.param("ticketing", "acquire", "", marks=needs_client),
     ],

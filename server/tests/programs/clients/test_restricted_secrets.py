@@ -24,7 +24,7 @@ CLUSTER = ",".join(f"127.0.0.1:{slot + 1}/127.0.0.1:{slot + 11}" for slot in ran
 
 
 def loaded(folder: Path, **texts: str) -> Settings:
-    flags = write_files(folder, **texts)
+    flags = {"data_dir": "off"} | write_files(folder, **texts)
     if "cluster_secret_file" in flags:
         flags |= {"cluster": CLUSTER, "slot": "0", "data_dir": str(folder / "data")}
     return load(gather({name.replace("_", "-"): [text] for name, text in flags.items()}, {}))

@@ -36,6 +36,7 @@ def node(host):
 )
 def test_an_open_port_is_refused_with_its_cure(program, tmp_path, words, variables, needed, cures):
     (tmp_path / "s").write_text(f"other-{VALUE}")
+    variables = variables | {"TICKETING_DATA_DIR": "off"}
     refused = run(program, "--check", *words.split(), cwd=tmp_path, **variables)
     assert refused.returncode == 2
     assert needed in refused.stderr

@@ -93,18 +93,6 @@ def test_the_files_are_checked_beside_a_running_server(
         assert (code, "no secret" in said) == (2, True), said
 
 
-@pytest.mark.parametrize("inner", ["", "data"])
-def test_memory_mode_beside_a_state_directory_with_data_warns(
-    program: list[str], inner: str, tmp_path: Path
-) -> None:
-    def warns(**settings: str) -> bool:
-        with Server(program, env={"STATE_DIRECTORY": f"/nowhere:{tmp_path}"}, **settings) as server:
-            pass
-        return f"{tmp_path / inner} has a server's data" in server.logged("warning")
-
-    assert [warns(), warns(data_dir=str(tmp_path / inner)), warns()] == [False, False, True]
-
-
 def test_a_data_directory_that_is_a_dangling_link_is_named(
     program: list[str], tmp_path: Path
 ) -> None:

@@ -76,7 +76,7 @@ def test_the_quotes_in_a_flag_are_named(run: Run, flag: str) -> None:
 
 def test_a_byte_order_mark_is_ignored_except_in_a_secret(run: Run) -> None:
     variables = {"\ufeffTICKETING_LISTEN": "\ufeff[::1]:7", "TICKETING_SECRET": f"\ufeff{SECRET}"}
-    assert "[::1]:7" in run("--print-settings", **variables).stdout
+    assert "[::1]:7" in run("--print-settings", "--data-dir=off", **variables).stdout
     assert "count as part of the secret" in run(*CHECK, **variables).stderr
     assert run("certificates", "new", "--host=\ufeffa.example").returncode == 0
 

@@ -34,7 +34,9 @@ def test_the_length_is_not_blamed_if_no_socket_is_allowed(program: list[str]) ->
 def test_the_longest_path_works(program: list[str]) -> None:
     with TemporaryDirectory(dir="/tmp") as folder:
         path = f"{folder}/".ljust(LIMIT, "x")
-        done = run(program, "--listen", f"unix:{path}", "--http-listen", "off", "--check")
+        done = run(
+            program, f"--listen=unix:{path}", "--data-dir=off", "--http-listen=off", "--check"
+        )
     assert done.returncode == 0, done.stderr
 
 

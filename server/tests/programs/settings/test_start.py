@@ -28,7 +28,6 @@ from tests.plain_client import PlainClient
 from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_python
 from tests.programs.servers import ADMIN, CONSOLE, PYTHON, Server, program_name, run
-from tools.testing.private_tmp import private_tmp
 
 SECRET = "0123456789abcdef0123456789abcdef"
 CONSOLE_SCRIPT = (
@@ -77,7 +76,9 @@ class TestExitCodes:
             assert done.stderr.endswith("  try: ticketing-server --help\n")
 
     def test_2_for_tls_files_that_can_t_be_used(self, program: list[str]) -> None:
-        done = run(program, "--tls-cert", "/no/cert.pem", "--tls-key", "/no/key.pem")
+        done = run(
+            program, "--listen=127.0.0.1:0", "--tls-cert=/no/cert.pem", "--tls-key=/no/key.pem"
+        )
         assert done.returncode == 2
         assert (
             "--tls-cert: '/no/cert.pem' can't be read: No such file or directory"
@@ -129,7 +130,9 @@ class TestExitCodes:
     ) -> None:
         path = tmp_path / "file"
         path.write_text("not a socket")
-        done = run(program, "--listen", f"unix:{path}", "--http-listen", "off", "--check")
+        done = run(
+            program, f"--listen=unix:{path}", "--data-dir=off", "--http-listen=off", "--check"
+        )
         assert done.returncode == 3
         (said,) = done.stderr.splitlines()
         assert said.startswith(f"{program_name(program)}: --listen unix:{path}: a file that")
@@ -216,14 +219,16 @@ class TestSubcommands:
         self, program: list[str], tmp_path: Path
     ) -> None:
         path = tmp_path / "socket"
-        done = run(program, "--check", "--listen", f"unix:{path}", "--http-listen", "off")
+        done = run(
+            program, "--check", f"--listen=unix:{path}", "--data-dir=off", "--http-listen=off"
+        )
         assert (done.returncode, done.stdout) == (0, f"{program_name(program)} would start\n")
         assert not path.exists()
 
     @only_python("test_ticketingd.py has ticketingd's words.")
     def test_print_settings_shows_every_setting_and_no_secret(self, program: list[str]) -> None:
         env = {"TICKETING_SECRET": SECRET, "TICKETING_MAX_LEASE": "1h"}
-        done = run(program, "--print-settings", "--keepalive", "7s", **env)
+        done = run(program, "--print-settings", "--data-dir=off", "--keepalive", "7s", **env)
         assert done.returncode == 0
         rows = {line.split()[0]: line.split()[1:] for line in done.stdout.splitlines()}
         assert set(rows) == {setting.name for setting in SETTINGS} | {"secrets"}
@@ -428,8 +433,7 @@ def test_localhost_needs_no_ipv6(program: list[str], tmp_path: Path) -> None:
 
     def server_at(listen: str) -> closing[Server]:
         server = Server(program, listen=listen, http_listen="localhost:5228", **more)
-        prepare = f"{private_tmp(hosts, server._folder.name)} && {script}"
-        server.program = ["unshare", "--net", "--mount", "sh", "-c", prepare, "sh", *program]
+        server.program = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", *program]
         return closing(server)
 
     with server_at("localhost:5225") as server:

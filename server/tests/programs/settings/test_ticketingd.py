@@ -69,7 +69,9 @@ def samples(server: Server) -> dict[tuple[str, ...], float]:
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
 def test_a_setting_is_supported_or_refused(program: list[str], setting: Setting) -> None:
-    rows = [line.split() for line in run(program, "--print-settings").stdout.splitlines()]
+    printed = run(program, "--print-settings", "--data-dir=data")
+    assert printed.returncode == 0, printed.stderr
+    rows = [line.split() for line in printed.stdout.splitlines()]
     defaults = {name: value for name, value, _ in rows}
     if setting.name not in defaults:
         for called, done in (
@@ -96,7 +98,7 @@ def test_a_setting_is_supported_or_refused(program: list[str], setting: Setting)
             # The reference checks this minimum after parsing, because it depends on the mode.
             code = 2 if setting.name == "max-memory" and value < 128 << 20 else 0
         safe = {"TICKETING_SECRET": SECRET, "TICKETING_ALLOW_PLAINTEXT": "on"}
-        safe |= {"TICKETING_ADMIN_SECRET": SECRET[::-1]}
+        safe |= {"TICKETING_ADMIN_SECRET": SECRET[::-1], "TICKETING_DATA_DIR": "off"}
         safe |= NEEDS.get(setting.name, {})
         done = run(program, "--print-settings", **safe | {setting.env: f" {text}\r"})
         assert done.returncode == code, (text, done.stderr)
@@ -136,7 +138,8 @@ def test_wrong_settings(
 
 def test_check(program: list[str], start: Start, tmp_path: Path) -> None:
     assert run(program, "--check", "--listen=127.0.0.1:0").stdout == "ticketingd would start\n"
-    taken = run(program, "--check", "--listen={}:{}".format(*start().address), "--http-listen=off")
+    listen = "--listen={}:{}".format(*start().address)
+    taken = run(program, "--check", listen, "--data-dir=off", "--http-listen=off")
     assert taken.returncode == 3
     files = make_certificates(tmp_path)
     tls = (f"--tls-cert={files.server_cert}", f"--tls-key={files.client_key}")

@@ -39,7 +39,10 @@ def find_conflict(
 def pause_text(seconds: float) -> str:
     """Say that the server grants nothing for this long."""
     left = math.ceil(seconds)
-    return f"the server has paused grants after a start or restore, for another {left} s"
+    return (
+        f"the server has paused grants after a start or restore, for another {left} s, so that"
+        " earlier leases can end (a trial server skips this with --data-dir off --restart-grace 0)"
+    )
 
 
 def _inspect(client: Client, keys: Sequence[Key]) -> dict[Key, Inspection]:

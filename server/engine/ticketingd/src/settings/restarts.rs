@@ -25,8 +25,8 @@ pub fn require_data_dir(given: &Given, listen: &[Address]) -> Checked<()> {
     {trial} --data-dir off --restart-grace 0
   for real use, with the same directory at every start:
     {real} --data-dir ~/ticketing-data
-  If a server has run here before, name its directory instead. Versions 1.1 and 1.2 chose
-  ~/.local/state/ticketing/PORT, SOCKET.data or $STATE_DIRECTORY/data."
+  If a server has run here before, name its directory instead. Versions 1.1 and 1.2
+  chose ~/.local/state/ticketing/PORT, SOCKET.data or $STATE_DIRECTORY/data."
     ))
 }
 
