@@ -20,16 +20,21 @@ LAYERS = {
         "backend settings",
         "failure",
     ),
-    "driver": ("reloading take_over", "address_notes clients http", "core", "node", "os"),
+    "driver": ("reloading", "clients http", "core", "node", "os"),
     "driver/clients": ("pace queues",),
     "driver/http": ("admin web", "console"),
     "driver/node": (
         "node_driver",
         "node_health open_node real_io snapshot_waiters",
-        "network_health",
+        "cut_log network_health",
         "disk peers",
     ),
-    "driver/os": ("listener signals", "shortage socket threads", "memory source system"),
+    "driver/os": (
+        "listener signals",
+        "shortage socket threads",
+        "memory source system",
+        "steady_clock",
+    ),
     "driver/reloading": ("reloader", "files"),
 }
 _DEPTHS = {

@@ -18,6 +18,7 @@ use ticketing_node::storage::stop_files::refuse_if_stopped;
 use ticketing_node::storage::store::{Opened, Sizes, Store};
 use ticketing_table::table::TABLE_VERSION;
 
+use super::cut_log;
 use super::disk::{self, nesting};
 use crate::driver::os::socket::Socket;
 use crate::driver::os::system::{clock_ns, random, unix_ms};
@@ -26,9 +27,6 @@ use crate::settings::Settings;
 use crate::settings::as_written::{for_shell, program};
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::permissions::{directory_obstacle, directory_problem, inode_hint};
-
-/// Tests that choose free ports leave a default directory for each, so its log starts small.
-const DEFAULT_DIR_FIRST_SEGMENT_BYTES: usize = 256 << 10;
 
 pub struct OpenedNode {
     pub store: Store,
@@ -55,10 +53,6 @@ pub fn untouched(path: &Path) -> Result<Arc<dyn Directory>, OpenError> {
 
 /// Open a directory's store, and refuse that of a newer release before anything is written to it.
 pub fn open_store(directory: Arc<dyn Directory>) -> Result<Opened, OpenError> {
-    open_with_sizes(directory, Sizes::default())
-}
-
-fn open_with_sizes(directory: Arc<dyn Directory>, sizes: Sizes) -> Result<Opened, OpenError> {
     if directory.has(SETTING_ASIDE_FILE)? {
         return Err(OpenError::Unusable(format!(
             "data directory {} may lack files, because `set-aside` was interrupted. To finish, \
@@ -72,6 +66,7 @@ fn open_with_sizes(directory: Arc<dyn Directory>, sizes: Sizes) -> Result<Opened
         "data directory {} is from a newer release. {KEEP_NEWER}",
         directory.label()
     );
+    let sizes = Sizes::default();
     Store::open_checked(directory, &mut random_u64, sizes, |restored, file| {
         match file.is_some_and(snapshot_file::is_newer) || restored.entries.iter().any(is_newer) {
             true => Err(OpenError::Unusable(newer)),
@@ -100,13 +95,21 @@ pub fn open_node(
     directory: Arc<dyn Directory>,
     log: Logger,
 ) -> Result<OpenedNode, OpenError> {
-    let label = directory.label().to_owned();
     refuse_if_stopped(&*directory)?;
-    let mut sizes = Sizes::default();
-    if settings.has_default_dir {
-        sizes.first = DEFAULT_DIR_FIRST_SEGMENT_BYTES;
+    let mut opened = open_store(directory.clone())?;
+    if opened.store.was_cut && settings.cluster.is_none() {
+        cut_log::pause(opened, settings.limits.restart_grace_ms, &log)?;
+        opened = open_store(directory)?;
     }
-    let mut opened = open_with_sizes(directory, sizes)?;
+    load_node(settings, opened, log)
+}
+
+fn load_node(
+    settings: &Settings,
+    mut opened: Opened,
+    log: Logger,
+) -> Result<OpenedNode, OpenError> {
+    let label = opened.store.directory().label().to_owned();
     let succession = stored_succession(&mut opened)?;
     let Opened {
         store,
@@ -237,7 +240,9 @@ pub fn check(settings: &Settings, path: &Path, log: &Logger) -> Result<(), Failu
         if !path.exists() {
             return nesting::refuse_if_nested(path);
         }
-        open_node(settings, untouched(path)?, Logger::silent()).map(drop)
+        let directory = untouched(path)?;
+        refuse_if_stopped(&*directory)?;
+        load_node(settings, open_store(directory)?, Logger::silent()).map(drop)
     };
     check().map_err(|error| failure(path, error))
 }
