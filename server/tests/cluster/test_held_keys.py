@@ -128,6 +128,8 @@ def test_a_connection_is_read_once_its_clients_earlier_requests_are_applied(
     host = network.leader()
     old, _ = host.welcome(client=1, version=5)
     host.feed(old, share(1, b"a") + share(2, b"b"))
+    network.settle()
+    host.feed(old, share(1, b"a"))
     resending, _ = host.welcome(client=1, connection=2, version=5)
     newcomer, _ = host.welcome(client=2, version=5)
     assert host.node.serving.part_bytes(newcomer.number)

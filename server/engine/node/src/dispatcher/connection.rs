@@ -61,8 +61,8 @@ impl Identity {
 pub(crate) struct Served {
     /// Whether its requests go into the log.
     pub serves: bool,
-    /// Whether its input waits until the commands of its client's earlier connections are applied.
-    /// Only then can `refuse_overload` recognise a resent request.
+    /// Whether commands of its client's earlier connections have yet to be applied. While requests
+    /// may be refused, its input then waits, so that `refuse_overload` recognises a resent one.
     pub is_late: bool,
     /// Whether the entry with its end has been applied.
     pub is_detached: bool,

@@ -126,7 +126,7 @@ pub trait Mode: Sized {
 
     /// Return how many bytes may be read from a connection in this turn. With 0, its input must
     /// wait.
-    fn part_bytes<S>(&self, connection: &Connection<S>) -> usize;
+    fn part_bytes<S>(&self, connection: &Connection<S>, limits: &Limits) -> usize;
 
     /// Handle a client that has just been welcomed.
     fn connected<S>(dispatcher: &mut Dispatcher<S, Self>, handle: u32, now: u64);

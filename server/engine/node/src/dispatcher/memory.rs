@@ -35,7 +35,7 @@ impl Mode for Memory {
         now
     }
 
-    fn part_bytes<S>(&self, _: &Connection<S>) -> usize {
+    fn part_bytes<S>(&self, _: &Connection<S>, _: &Limits) -> usize {
         if self.table.waiting_sets > 0 {
             PART_BYTES_OF_SETS
         } else {

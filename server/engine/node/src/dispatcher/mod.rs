@@ -243,7 +243,8 @@ impl<S, M: Mode> Dispatcher<S, M> {
     /// Return how many bytes `feed` should get from a connection in this turn. With 0, its input
     /// must wait.
     pub fn part_bytes(&self, handle: u32) -> usize {
-        self.mode.part_bytes(&self.connections[handle])
+        self.mode
+            .part_bytes(&self.connections[handle], &self.limits)
     }
 
     pub fn feed(&mut self, handle: u32, data: &[u8], now: u64) {

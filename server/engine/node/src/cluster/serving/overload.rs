@@ -9,7 +9,7 @@ use ticketing_table::wire::{self, Command};
 
 use super::{Serving, client_of};
 use crate::cluster::turn_queue::TurnRun;
-use crate::dispatcher::Dispatcher;
+use crate::dispatcher::{Dispatcher, Limits};
 
 impl Serving {
     /// Refuse sets with new keys for as long as too many keys are held. The table grants a waiting
@@ -18,6 +18,12 @@ impl Serving {
         let table = &self.replica.table;
         self.has_too_many_keys =
             self.has_current_table() && table.held_keys as u64 > table.limits.held_keys();
+    }
+
+    /// Whether `refuse_overload` could refuse a request now.
+    pub(super) fn may_refuse(&self, limits: &Limits) -> bool {
+        self.has_too_many_keys
+            || (self.has_current_table() && limits.load_of(&self.replica.table) != Load::Light)
     }
 
     /// Whether this node leads, and has applied all entries of earlier terms.
@@ -33,11 +39,11 @@ impl<S> Dispatcher<S, Serving> {
         if self.mode.has_too_many_keys {
             self.mode.check_held_keys();
         }
-        let has_too_many_keys = self.mode.has_too_many_keys;
-        let load = self.limits.load_of(self.table());
-        if !has_too_many_keys && (load == Load::Light || !self.mode.has_current_table()) {
+        if !self.mode.may_refuse(&self.limits) {
             return;
         }
+        let has_too_many_keys = self.mode.has_too_many_keys;
+        let load = self.limits.load_of(self.table());
         let connection = &mut self.connections[handle];
         let table = &mut self.mode.replica.table;
         let client = client_of(connection);
