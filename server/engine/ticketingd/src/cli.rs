@@ -34,9 +34,9 @@ usage: ticketingd [--SETTING VALUE ...] [--check | --check-files | --print-setti
        ticketingd admin COMMAND ... | environment COMMAND FILE
        ticketingd secret | certificates DIR --host HOST ... | health | --version
 
-Runs a lock server. Without options, it accepts clients on this machine only, and keeps its tickets
-in ~/.local/state/ticketing. With --cluster, --slot and --data-dir, it is a node of a cluster. With
---http-host localhost, it serves the console. For gRPC or clients of protocol version 3, use
+Runs a lock server. It needs --data-dir, and by default accepts clients on this machine only. For a
+trial, use --data-dir off --restart-grace 0. With --cluster and --slot, it is a node of a cluster.
+With --http-host localhost, it serves the console. For gRPC or clients of protocol version 3, use
 ticketing-server.
 
   --check           test whether the server would start, then exit
@@ -108,6 +108,7 @@ fn run() -> Result<(), Failure> {
             }
             Arg::Value(word) if word == "health" => action = Action::Health,
             Arg::Value(word) if word == "secret" && std::env::args_os().len() == 2 => {
+                system::make_output_private();
                 return print(
                     &system::random::<32>()
                         .map(|byte| format!("{byte:02x}"))
@@ -376,10 +377,6 @@ fn serve_until_drained<C: Core>(
 where
     Server<C>: EventLoop,
 {
-    if !server.take_over(settings, signals)? {
-        system::notify("STOPPING=1");
-        return Ok(());
-    }
     let begun = Instant::now();
     // A node of a cluster can't replay its log until a majority is running.
     let timeout = if settings.cluster.is_some() {
