@@ -1,12 +1,14 @@
 """Evaluates the alert rules with promtool, for servers that share one Prometheus job."""
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 from containers import DEPLOY
+from ticketing_server.web import metrics_gen
 
 pytestmark = pytest.mark.skipif(
     shutil.which("promtool") is None, reason="no promtool in PATH (Debian: prometheus)"
@@ -14,21 +16,30 @@ pytestmark = pytest.mark.skipif(
 type Series = dict[str, str]
 """The values of each series, in promtool's notation, with a sample per minute."""
 ZERO, ONE, GONE = "0x20", "1x20", "1 1 stale"
+BUILD = 'version="1", engine="rust"'
+OWN_LABELS = {
+    it.name: set(it.labels)
+    for it in vars(metrics_gen).values()
+    if isinstance(it, metrics_gen.Definition)
+} | {"up": set(), "ticketing_wal_fsync_duration_seconds_bucket": {"le"}}
 
 
 def name(metric: str, instance: str, labels: str = "") -> str:
+    # The rules list a metric's own labels, so a new one may break them.
+    assert set(re.findall(r"(\w+)=", labels)) == OWN_LABELS[metric], metric
     return f'{metric}{{job="ticketing", instance="{instance}", {labels}}}'
 
 
 def server(instance: str, *, is_up: bool = True) -> Series:
     return {
         name("up", instance): ONE if is_up else "1 1 0x18",
-        name("ticketing_build_info", instance): ONE if is_up else GONE,
+        name("ticketing_build_info", instance, BUILD): ONE if is_up else GONE,
+        name("ticketing_ready", instance): ONE if is_up else GONE,
     }
 
 
-def cluster(prefix: str, down: tuple[int, ...] = ()) -> Series:
-    """Return three nodes. Node 0 leads if a majority is up."""
+def cluster(prefix: str, down: tuple[int, ...] = (), leader: int = 0) -> Series:
+    """Return three nodes. One leads if a majority is up."""
     found: Series = {}
     has_leader = len(down) < 2
     for slot in range(3):
@@ -39,7 +50,8 @@ def cluster(prefix: str, down: tuple[int, ...] = ()) -> Series:
         if not is_up:
             continue
         found[name("ticketing_raft_has_leader", instance)] = ONE if has_leader else ZERO
-        found[name("ticketing_raft_is_leader", instance)] = ONE if has_leader and not slot else ZERO
+        leads = has_leader and slot == leader
+        found[name("ticketing_raft_is_leader", instance)] = ONE if leads else ZERO
         for peer in {0, 1, 2} - {slot}:
             peer_up = name("ticketing_raft_peer_up", instance, f'peer="{peer}"')
             found[peer_up] = ZERO if peer in down else ONE
@@ -79,6 +91,13 @@ def refuses_clients(instance: str) -> Series:
 
 def lag(values: str, peer: int = 2) -> Series:
     return {name("ticketing_raft_peer_lag_entries", "b0", f'peer="{peer}"'): values}
+
+
+def syncs(instance: str, *, fast: int, slow: int) -> Series:
+    """Return the histogram of a disk, from the numbers of its syncs in each minute."""
+    metric = "ticketing_wal_fsync_duration_seconds_bucket"
+    counts = {"0.01": fast, "1": fast + slow, "+Inf": fast + slow}
+    return {name(metric, instance, f'le="{le}"'): f"0+{count}x20" for le, count in counts.items()}
 
 
 RETURNING = {name("ticketing_returning_clients", "b1"): ONE}
@@ -133,6 +152,10 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
     "a long wait": (
         on_all_nodes("ticketing_oldest_waiter_age_seconds", "700x20"),
         {"TicketingLongWait": 1},
+    ),
+    "leases run out": (
+        on_all_nodes("ticketing_tickets_ended_total", "0+1x20", 'reason="lease_over"'),
+        {"TicketingLeasesRunOut": 1},
     ),
     "a long hold": (on_all_nodes("ticketing_oldest_ticket_age_seconds", "3600+60x20"), {}),
     "a stuck ticket": (on_all_nodes(STUCK, ONE), {"TicketingKeyStuck": 1}),
@@ -191,6 +214,47 @@ CASES: dict[str, tuple[Series, dict[str, int]]] = {
 @pytest.mark.parametrize("case", CASES)
 def test_a_healthy_cluster_hides_no_alert_of_another(case: str, tmp_path: Path) -> None:
     expect(*CASES[case], tmp_path)
+
+
+def placed(series: Series, place: str) -> Series:
+    """Return the series as they are in one of several Kubernetes clusters.
+
+    Each pod gets a label of its own too, as from a PodMonitor.
+    """
+    labels = rf'instance="\1", pod="\1", cluster="{place}"'
+    renamed = {re.sub(r'instance="(\w+)"', labels, key): values for key, values in series.items()}
+    return {key.replace('cluster_id="b', f'cluster_id="{place}'): it for key, it in renamed.items()}
+
+
+HEALTHY = on_all_nodes(STUCK, ZERO) | cluster("b", leader=1) | server("c")
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_a_healthy_namesake_neither_hides_nor_shares_an_alert(case: str, tmp_path: Path) -> None:
+    series, firing = CASES[case]
+    expect(placed(series, "east") | placed(HEALTHY, "west"), firing, tmp_path)
+
+
+@pytest.mark.parametrize("case", [case for case, (_, firing) in CASES.items() if firing])
+def test_namesakes_in_the_same_trouble_each_get_their_alerts(case: str, tmp_path: Path) -> None:
+    series, firing = CASES[case]
+    twice = {alert: 2 * count for alert, count in firing.items()}
+    expect(placed(series, "east") | placed(series, "west"), twice, tmp_path)
+
+
+def test_a_fast_disk_does_not_hide_its_slow_namesake(tmp_path: Path) -> None:
+    slow, fast = syncs("c", fast=0, slow=10), syncs("c", fast=10_000, slow=0)
+    check = {
+        "expr": 'count by (cluster) (ALERTS{alertname="TicketingDiskSlow", alertstate="firing"})',
+        "eval_time": "15m",
+        "exp_samples": [{"labels": '{cluster="east"}', "value": 1}],
+    }
+    evaluate(placed(slow, "east") | placed(fast, "west"), [check], tmp_path)
+
+
+def test_a_namesake_does_not_stand_in_for_a_dropped_cluster(tmp_path: Path) -> None:
+    series = placed(life("b0", "bbb."), "east") | placed(life("b0", "b"), "west")
+    expect(series, {"TicketingClusterMissing": 1}, tmp_path)
 
 
 STUCK_NODES: dict[str, list[str]] = {
@@ -283,7 +347,11 @@ def test_a_cluster_that_discovery_drops_is_reported_for_an_hour(case: str, tmp_p
 def node_for_days(instance: str, cluster_id: str, *, back_at: int = 100) -> Series:
     """Return a sample per hour of a server that is down from hour 3 to the hour `back_at`."""
     up, info = f"1x2 0x{back_at - 4} 1x100", f"1x2 _x{back_at - 3} 1x100"
-    found = {name("up", instance): up, name("ticketing_build_info", instance): info}
+    found = {
+        name("up", instance): up,
+        name("ticketing_build_info", instance, BUILD): info,
+        name("ticketing_ready", instance): info,
+    }
     if cluster_id:
         found[name("ticketing_raft_cluster_info", instance, f'cluster_id="{cluster_id}"')] = info
     return found

@@ -123,3 +123,16 @@ def test_labels_in_texts_are_those_of_the_expression(exported: Exported) -> None
         else:
             (name, _), *_ = METRIC.findall(rule["expr"])
             assert named - {"instance", "job"} <= set(exported[name][0]), rule["alert"]
+
+
+def test_a_number_changes_its_colour_only_where_an_alert_fires() -> None:
+    """Without thresholds of its own, Grafana paints a number red from 80 on."""
+    dashboard = json.loads((MONITORING / "grafana-dashboard.json").read_text())
+    changes = {}
+    for panel in (panel for panel in dashboard["panels"] if panel["type"] == "stat"):
+        _, *steps = panel["fieldConfig"]["defaults"]["thresholds"]["steps"]
+        if steps:
+            changes[panel["title"]] = [step["value"] for step in steps]
+    long_wait = re.search(r"> (\d+)", dict(alerts())["TicketingLongWait"])
+    assert long_wait
+    assert changes == {"Stuck tickets": [1], "Longest wait": [int(long_wait[1])]}
