@@ -135,6 +135,13 @@ class Pair:
         assert shown(self.python.table) == shown(self.native.table)
         assert self.python.table.oldest_began_ns() == self.native.table.oldest_began_ns()
 
+    def end_minute(self) -> None:
+        """Compare what the tables report once a minute."""
+        python, native = self.python.table, self.native.table
+        for table in (python, native):
+            table.end_minute(self.python.stamp)
+        assert python.take_events() == native.take_events()
+
     def swap(self) -> None:
         """Reload each replica from the other's serialised state."""
         python, native = self.python.dump(), self.native.dump()
@@ -150,7 +157,9 @@ def shown(table: Table) -> dict[str, object]:
     cursors = [(key, ticket.token) for key in keys for ticket in table.holders(key, 0, 40)[::13]]
     return {
         "stuck": table.stuck(),
-        "oldest waiter": table.oldest_arrived_ns(),
+        "contended": table.contended_keys(),
+        "oldest waiter": table.oldest_waiter(),
+        "oldest arrival": table.oldest_arrived_ns(),
         "keys": dict(zip(keys, records, strict=True)),
         "shared": table.shared([*keys, b"nobody's"]),
         "holders": [table.holders(key, after, 50) for key, after in asked + cursors],
@@ -177,6 +186,8 @@ def run(seed: int, entries: int, keys: list[bytes]) -> None:
         chance = traffic.random.random()
         if chance < 0.05:
             pair.compare_reports()
+        if chance < 0.03:
+            pair.end_minute()
         if chance < 0.01:
             pair.swap()
 

@@ -4,7 +4,7 @@ import asyncio
 
 from ticketing_server.dispatcher.interface import Counters, TicketInfo, WaiterInfo
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.table.reports import Histogram
+from ticketing_server.table.reports import ContendedKey, Histogram
 from ticketing_server.web.metrics import MetricsPage, ServerState
 from ticketing_server.web.site import Request, Response, Site, host_names
 from ticketing_server.web.status import StatusPage
@@ -56,6 +56,9 @@ class FewLocks:
             received_bytes=100,
             sent_bytes=200,
         )
+
+    def contended_keys(self) -> list[ContendedKey]:
+        return [ContendedKey(b"a b\n", waits=3, total_wait_ns=2_500_000_000, gave_up=1)]
 
     def overview(self, limit: int) -> tuple[list[TicketInfo], list[WaiterInfo]]:
         return self.tickets[:limit], self.waiters[:limit]

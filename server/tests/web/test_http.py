@@ -65,6 +65,9 @@ class TestStatus:
         assert (ticket["held_s"], ticket["left_s"], ticket["connected"]) == (1.5, 2.0, False)
         assert [w["state"] for w in shown["waiters_listed"]] == ["attached", "detached"]
         assert [w["left_s"] for w in shown["waiters_listed"]] == [None, 5.0]
+        assert shown["contended_keys"] == [
+            {"key": "a\\x20b\\x0a", "waits": 3, "total_wait_s": 2.5, "gave_up": 1}
+        ]
 
     def test_a_full_table_is_cut_and_says_so(self) -> None:
         pages = Pages()

@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
-use ticketing_table::counts::{Event, Obstacle};
+use ticketing_table::counts::{Event, Hold, Obstacle, Wait};
 
 pub type Named<'py> = (&'static str, Bound<'py, PyDict>);
 
@@ -17,26 +17,42 @@ pub fn convert(py: Python<'_>, event: Event) -> PyResult<Named<'_>> {
         fields.set_item("client_id", client)?;
         fields.set_item("held_ns", held_ns)
     };
+    let set_hold = |hold: Hold| set_ticket(hold.token, hold.client, hold.held_ns);
+    let set_wait = |wait: Wait| {
+        fields.set_item("waiter", wait.client)?;
+        fields.set_item("waited_ns", wait.waited_ns)
+    };
     let name = match event {
         Event::Ended(name, keys, token, client, held_ns) => {
             set_keys(&keys)?;
             set_ticket(token, client, held_ns)?;
             name
         }
-        Event::Slow(keys, token, client, held_ns, reason) => {
+        Event::Slow {
+            keys,
+            hold,
+            reason,
+            next,
+        } => {
             set_keys(&keys)?;
-            set_ticket(token, client, held_ns)?;
+            set_hold(hold)?;
             fields.set_item("reason", reason)?;
+            next.map(set_wait).transpose()?;
             "slow_hold"
+        }
+        Event::Contended(contended, hold, wait) => {
+            set_keys(&[contended.key])?;
+            fields.set_item("total_wait_ns", contended.total_wait_ns)?;
+            fields.set_item("waits", contended.waits)?;
+            fields.set_item("gave_up", contended.gave_up)?;
+            set_hold(hold)?;
+            set_wait(wait)?;
+            "key_contended"
         }
         Event::GaveUp(gave_up) => {
             set_keys(&gave_up.keys)?;
             match gave_up.obstacle {
-                Obstacle::Ticket {
-                    token,
-                    client,
-                    held_ns,
-                } => set_ticket(token, client, held_ns)?,
+                Obstacle::Ticket(hold) => set_hold(hold)?,
                 Obstacle::Waiter { client, .. } => {
                     fields.set_item("by", "waiter")?;
                     fields.set_item("client_id", client)?;
@@ -46,6 +62,7 @@ pub fn convert(py: Python<'_>, event: Event) -> PyResult<Named<'_>> {
             fields.set_item("reason", gave_up.reason)?;
             fields.set_item("waited_for", PyBytes::new(py, &gave_up.waited_for))?;
             fields.set_item("waiters", gave_up.waiters)?;
+            set_wait(gave_up.wait)?;
             gave_up.name()
         }
         Event::Stuck {

@@ -59,7 +59,7 @@ fn waiter_row<'py>(py: Python<'py>, table: &Table, number: u32) -> PyResult<Boun
         id(py, waiter.client),
         keys,
         link,
-        waiter.arrived_ns,
+        waiter.joined_ns,
         waiter.wait_end_ns,
         waiter.keys.limit(),
     )
@@ -94,6 +94,17 @@ pub fn oldest_began_ns(table: &PyTable) -> PyResult<Option<u64>> {
 #[pyfunction]
 pub fn oldest_arrived_ns(table: &PyTable) -> PyResult<Option<u64>> {
     Ok(table.read()?.oldest_arrived_ns())
+}
+
+/// Return the first waiter that isn't a standby, or None.
+#[pyfunction]
+pub fn oldest_waiter<'py>(
+    table: &PyTable,
+    py: Python<'py>,
+) -> PyResult<Option<Bound<'py, PyTuple>>> {
+    let table = table.read()?;
+    let row = |number| waiter_row(py, table, number);
+    table.oldest_waiter().map(row).transpose()
 }
 
 /// Return the key that each stuck ticket has kept others from, by token.

@@ -138,6 +138,22 @@ impl PyTable {
         self.change(|table, _| table.report_slow_holds(over_ms))
     }
 
+    fn end_minute(&mut self, now_ns: u64) -> PyResult<()> {
+        self.change(|table, _| table.end_minute(now_ns))
+    }
+
+    fn forget_contention(&mut self) -> PyResult<()> {
+        self.change(|table, _| table.forget_contention())
+    }
+
+    /// Return the fields of each `ContendedKey`.
+    fn contended_keys(&self) -> PyResult<Vec<(Vec<u8>, u64, u64, u64)>> {
+        let keys = self.read()?.contended_keys().into_iter();
+        Ok(Vec::from_iter(keys.map(|it| {
+            (it.key, it.waits, it.total_wait_ns, it.gave_up)
+        })))
+    }
+
     fn expect_long_holds(&mut self, patterns: Vec<String>) -> PyResult<()> {
         self.change(|table, _| table.expect_long_holds(KeyPatterns::new(&patterns)))
     }
@@ -406,12 +422,12 @@ mod ticketing_engine {
     /// The interface version, which the server uses to detect an incompatible package. It must
     /// match the version in `ticketing_server/table/compiled.py`.
     #[pymodule_export]
-    const INTERFACE: u32 = 11;
+    const INTERFACE: u32 = 12;
 
     #[pymodule_export]
     use super::inspect::{
-        counts, holders, keys, oldest_arrived_ns, oldest_began_ns, oldest_of, queue, sizes,
-        slot_of, stuck, waiters,
+        counts, holders, keys, oldest_arrived_ns, oldest_began_ns, oldest_of, oldest_waiter, queue,
+        sizes, slot_of, stuck, waiters,
     };
     #[pymodule_export]
     use super::{Inbox, PyTable};

@@ -341,7 +341,7 @@ impl Table {
             self.overloaded(link, op, request_id, resource, most);
         } else {
             let keys = self.intern_keys(requested, limit);
-            let waiter = self.enqueue(Waiter::new(client, request_id, keys, self.next_join));
+            let waiter = self.enqueue(Waiter::new(client, request_id, keys, self.next_join, now));
             self.next_join += 1;
             self.start_wait(waiter, link, wait_ms, lease_ms, now);
         }

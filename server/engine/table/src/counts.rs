@@ -123,11 +123,19 @@ pub enum Event {
     /// A client lost a ticket that it hadn't released. The fields are the event name, keys, token,
     /// client id and hold time.
     Ended(&'static str, Vec<Vec<u8>>, u64, u64, u64),
-    /// A slow ticket ended while others waited. The fields are its keys, token, client id and hold
-    /// time, and why it ended.
-    Slow(Vec<Vec<u8>>, u64, u64, u64, &'static str),
+    /// A slow ticket ended while others waited.
+    Slow {
+        keys: Vec<Vec<u8>>,
+        hold: Hold,
+        reason: &'static str,
+        /// The next in line, unless all waiters are detached.
+        next: Option<Wait>,
+    },
     GaveUp(GaveUp),
-    /// A ticket was renewed although it has long kept others from the key `waited_for`.
+    /// A key was among those with the most waiting in a minute. The other fields are its longest
+    /// hold and its longest wait.
+    Contended(ContendedKey, Hold, Wait),
+    /// A ticket has long kept others from the key `waited_for`.
     Stuck {
         keys: Vec<Vec<u8>>,
         token: u64,
@@ -145,8 +153,34 @@ pub enum Event {
     Limit(&'static str, u64),
 }
 
+/// A ticket, and for how long it had been held.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub struct Hold {
+    pub token: u64,
+    pub client: u64,
+    pub held_ns: u64,
+}
+
+/// A waiter's client, and for how long it had waited.
+#[derive(Clone, Copy, Default)]
+pub struct Wait {
+    pub client: u64,
+    pub waited_ns: u64,
+}
+
+/// The waits for one key that have ended within a minute.
+#[derive(Clone)]
+pub struct ContendedKey {
+    pub key: Vec<u8>,
+    pub waits: u64,
+    pub total_wait_ns: u64,
+    /// How many of the waits ended without a grant.
+    pub gave_up: u64,
+}
+
 /// A waiter left the queue of a key without a grant.
 pub struct GaveUp {
+    pub wait: Wait,
     pub waited_for: Vec<u8>,
     /// The number of waiters that the key still has.
     pub waiters: usize,
@@ -161,7 +195,7 @@ impl GaveUp {
     /// Return the event's name in the log.
     pub fn name(&self) -> &'static str {
         match self.obstacle {
-            Obstacle::Ticket { .. } => "waiter_gave_up",
+            Obstacle::Ticket(_) => "waiter_gave_up",
             Obstacle::Waiter { .. } | Obstacle::Pause => "waiter_blocked",
         }
     }
@@ -171,11 +205,7 @@ impl GaveUp {
 #[derive(Clone, Copy, PartialEq)]
 pub enum Obstacle {
     /// The key's oldest ticket.
-    Ticket {
-        token: u64,
-        client: u64,
-        held_ns: u64,
-    },
+    Ticket(Hold),
     /// The key was free, but an earlier waiter was first in its queue.
     Waiter { joined: u64, client: u64 },
     /// The key was free, but grants were paused.

@@ -115,6 +115,8 @@ impl Table {
         self.term = term;
         self.version = self.version.max(version);
         self.set_limits(limits, now);
+        // These waits are from replayed entries, or from those of another leader.
+        self.forget_contention();
         self.clients.clear();
         for (_, link) in std::mem::take(&mut self.connections) {
             self.links[link].is_connected = false;

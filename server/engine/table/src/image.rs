@@ -413,9 +413,8 @@ impl Loader<'_> {
             .waiters_of(client, request_id)
             .any(|other| table.waiters[other].keys.cells() == keys.cells());
         self.check(!is_duplicate, "occurs twice")?;
-        let mut waiter = Waiter::new(client, request_id, keys, joined);
+        let mut waiter = Waiter::new(client, request_id, keys, joined, arrived_ns);
         waiter.lease_ms = lease_ms;
-        waiter.arrived_ns = arrived_ns;
         let waiter = table.enqueue(waiter);
         if joined == scan_next {
             table.scan_next = waiter;

@@ -123,7 +123,7 @@ pub struct Keys {
 }
 
 #[inline(always)]
-fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
+pub(crate) fn hash(hasher: &RandomState, key: &[u8]) -> u64 {
     // `hash_one` would add the length, which `write` already includes.
     let mut state = hasher.build_hasher();
     state.write(key);

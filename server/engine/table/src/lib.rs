@@ -74,6 +74,7 @@ pub mod batch;
 mod commands;
 #[rustfmt::skip]
 pub mod constants_gen;
+mod contention;
 pub mod counts;
 pub mod deadlines;
 mod expiry;

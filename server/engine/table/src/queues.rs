@@ -1,8 +1,10 @@
 //! Connections (`Link`), waiters and per-key queues.
 
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
 use ahash::RandomState;
 
-use crate::counts::Op;
+use crate::counts::{Op, Wait};
 use crate::index::Index;
 use crate::keys::KeyRefs;
 use crate::ordered::Ordered;
@@ -102,6 +104,9 @@ pub struct Waiter {
     pub lease_ms: u32,
     /// When the request arrived, or was last resent.
     pub arrived_ns: u64,
+    /// When the request first arrived. Only reports use it, and it isn't part of the image, so a
+    /// loaded table knows only `arrived_ns`.
+    pub joined_ns: u64,
     /// When the wait times out, or `None` if it never does.
     pub wait_end_ns: Option<u64>,
     /// When the reattach grace ends. Only a detached waiter has one.
@@ -117,7 +122,7 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    pub fn new(client: u64, request_id: u64, keys: KeyRefs, joined: u64) -> Self {
+    pub fn new(client: u64, request_id: u64, keys: KeyRefs, joined: u64, now: u64) -> Self {
         Waiter {
             client,
             request_id,
@@ -125,7 +130,8 @@ impl Waiter {
             joined,
             link: NONE,
             lease_ms: 0,
-            arrived_ns: 0,
+            arrived_ns: now,
+            joined_ns: now,
             wait_end_ns: None,
             grace_end_ns: None,
             before: NONE,
@@ -133,6 +139,15 @@ impl Waiter {
             previous_of_link: NONE,
             next_of_link: NONE,
             next_of_request: NONE,
+        }
+    }
+
+    /// Return what an event says about this waiter.
+    #[inline(always)]
+    pub fn reported(&self, now: u64) -> Wait {
+        Wait {
+            client: self.client,
+            waited_ns: now.saturating_sub(self.joined_ns),
         }
     }
 
@@ -154,6 +169,9 @@ impl Waiter {
 pub struct Line {
     pub first: u32,
     pub last: u32,
+    /// `first_after` has skipped all waiters up to this one, which may be `NONE`. It is atomic only
+    /// because queries take `&self`, and the Python binding needs a table that is `Sync`.
+    last_skipped: AtomicU32,
 }
 
 impl Line {
@@ -161,7 +179,29 @@ impl Line {
         Line {
             first: NONE,
             last: NONE,
+            last_skipped: AtomicU32::new(NONE),
         }
+    }
+
+    /// Return the first waiter that isn't skipped. Later calls don't look at a skipped waiter
+    /// again, so call `rewind` if the test changes.
+    pub(crate) fn first_after(
+        &self,
+        waiters: &Slab<Waiter>,
+        is_skipped: impl Fn(&Waiter) -> bool,
+    ) -> Option<u32> {
+        let skipped = waiters.get(self.last_skipped.load(Relaxed));
+        let mut number = skipped.map_or(self.first, |waiter| waiter.after);
+        while is_skipped(waiters.get(number)?) {
+            self.last_skipped.store(number, Relaxed);
+            number = waiters[number].after;
+        }
+        Some(number)
+    }
+
+    /// Let `first_after` begin at the front again.
+    pub(crate) fn rewind(&mut self) {
+        *self.last_skipped.get_mut() = NONE;
     }
 
     pub fn add(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
@@ -177,6 +217,9 @@ impl Line {
     pub fn remove(&mut self, waiters: &mut Slab<Waiter>, number: u32) {
         let before = waiters[number].before;
         let after = waiters[number].after;
+        if *self.last_skipped.get_mut() == number {
+            *self.last_skipped.get_mut() = before;
+        }
         if before == NONE {
             self.first = after;
         } else {

@@ -1,4 +1,4 @@
-//! Reports slow tickets that make others wait, and waiters that give up. Only events depend on this
+//! Reports slow tickets that make others wait, and waiters that give up. Only reports depend on this
 //! module, so replicas may differ.
 
 use crate::counts::{ENDS, EVENTS_MAX, End, Event, GaveUp, Obstacle};
@@ -24,22 +24,36 @@ impl Table {
         };
     }
 
-    /// Report a slow ticket that has just ended, if one of its keys has a waiter.
+    /// Note a ticket that has just ended, if one of its keys has a waiter.
+    #[inline(always)]
+    pub(crate) fn ticket_ended(&mut self, ticket: &Ticket, reason: End, now: u64) {
+        if self.slow_hold_ns == NEVER {
+            return;
+        }
+        let hold = ticket.reported(now);
+        let mut has_waiter = false;
+        for &cell in ticket.keys.cells() {
+            if self.keys[cell].queue != NONE {
+                has_waiter = true;
+                self.tally_hold(cell, hold);
+            }
+        }
+        if has_waiter && hold.held_ns > self.slow_hold_ns {
+            self.report_slow_hold(ticket, reason, now);
+        }
+    }
+
     #[cold]
-    pub(crate) fn slow_ticket_ended(&mut self, ticket: &Ticket, reason: End, now: u64) {
-        let has_waiter = ticket
-            .keys
-            .cells()
-            .iter()
-            .any(|&cell| self.keys[cell].queue != NONE);
-        if has_waiter && self.counts.events.len() < SLOW_EVENTS_MAX {
-            self.counts.events.push(Event::Slow(
-                self.copy_keys(&ticket.keys),
-                ticket.token,
-                ticket.client,
-                now.saturating_sub(ticket.began_ns),
-                ENDS[reason as usize],
-            ));
+    fn report_slow_hold(&mut self, ticket: &Ticket, reason: End, now: u64) {
+        if self.counts.events.len() < SLOW_EVENTS_MAX {
+            let first_waiter = |&cell: &u32| self.waiters.get(self.first_waiter(cell));
+            let next = ticket.keys.cells().iter().find_map(first_waiter);
+            self.counts.events.push(Event::Slow {
+                keys: self.copy_keys(&ticket.keys),
+                hold: ticket.reported(now),
+                reason: ENDS[reason as usize],
+                next: next.map(|waiter| waiter.reported(now)),
+            });
         }
     }
 
@@ -51,12 +65,17 @@ impl Table {
             return waiter;
         }
         let earlier_events = self.counts.events.len();
+        let wait = waiter.reported(now);
         for &cell in waiter.keys.cells() {
+            if let Some(ticket) = self.tickets.get(self.keys[cell].ticket) {
+                self.tally_hold(cell, ticket.reported(now));
+                self.tally_wait(cell, wait, true);
+            }
             let Some((obstacle, keys)) = self.obstacle(&waiter, cell, now) else {
                 continue;
             };
             let events_max = match obstacle {
-                Obstacle::Ticket { held_ns, .. } if held_ns > self.slow_hold_ns => SLOW_EVENTS_MAX,
+                Obstacle::Ticket(hold) if hold.held_ns > self.slow_hold_ns => SLOW_EVENTS_MAX,
                 _ => OTHER_EVENTS_MAX,
             };
             let is_reported = self.counts.events[earlier_events..]
@@ -65,6 +84,7 @@ impl Table {
             if !is_reported && self.counts.events.len() < events_max {
                 let queue = self.queues.get(self.keys[cell].queue);
                 self.counts.events.push(Event::GaveUp(GaveUp {
+                    wait,
                     waited_for: self.keys.bytes(cell).to_vec(),
                     waiters: queue.map_or(0, |queue| queue.len()),
                     reason,
@@ -84,12 +104,7 @@ impl Table {
         now: u64,
     ) -> Option<(Obstacle, &'a KeyRefs)> {
         if let Some(ticket) = self.tickets.get(self.keys[cell].ticket) {
-            let obstacle = Obstacle::Ticket {
-                token: ticket.token,
-                client: ticket.client,
-                held_ns: now.saturating_sub(ticket.began_ns),
-            };
-            return Some((obstacle, &ticket.keys));
+            return Some((Obstacle::Ticket(ticket.reported(now)), &ticket.keys));
         }
         if self.pause_end.is_some() {
             return Some((Obstacle::Pause, &waiter.keys));

@@ -5,7 +5,8 @@ use std::sync::Mutex;
 use ahash::{HashMap, HashMapExt};
 
 use crate::constants_gen::{DROP_LEASE_OVER, DROP_OTHER_CLIENT};
-use crate::counts::{Counts, End, Event};
+use crate::contention::Contention;
+use crate::counts::{Counts, End, Event, Hold};
 use crate::deadlines::{Deadlines, NEVER};
 use crate::keys::{KeyRefs, Keys};
 use crate::queues::{Line, Link, Queue, Waiter, WaitersByRequest};
@@ -73,6 +74,18 @@ pub struct Ticket {
     /// When the ticket was granted, or last granted again to a resent request.
     pub began_ns: u64,
     pub keys: KeyRefs,
+}
+
+impl Ticket {
+    /// Return what an event says about this ticket.
+    #[inline(always)]
+    pub fn reported(&self, now: u64) -> Hold {
+        Hold {
+            token: self.token,
+            client: self.client,
+            held_ns: now.saturating_sub(self.began_ns),
+        }
+    }
 }
 
 /// The lock table. The crate's documentation states its guarantees and its layout.
@@ -163,6 +176,8 @@ pub struct Table {
     pub(crate) slow_hold_ns: u64,
     /// What finds the stuck tickets. It isn't part of the image.
     pub(crate) watch: Watch,
+    /// The waiting on each contended key. It isn't part of the image.
+    pub(crate) contention: Contention,
     pub(crate) spare: BufferPool,
     /// A lower bound on the tokens in each chunk of `tickets`. Only `oldest_began_ns` uses it.
     pub(crate) token_floors: Mutex<Vec<u64>>,
@@ -214,6 +229,7 @@ impl Table {
             requests: 0,
             slow_hold_ns: NEVER,
             watch: Watch::default(),
+            contention: Contention::new(),
             spare: BufferPool::default(),
             token_floors: Mutex::default(),
         }
@@ -415,11 +431,8 @@ impl Table {
         }
         self.counts.ended[reason as usize] += 1;
         self.counts.tickets_by_client.add(ticket.client, -1);
-        let held_ns = now.saturating_sub(ticket.began_ns);
-        self.counts.hold.add(held_ns);
-        if held_ns > self.slow_hold_ns {
-            self.slow_ticket_ended(&ticket, reason, now);
-        }
+        self.counts.hold.add(now.saturating_sub(ticket.began_ns));
+        self.ticket_ended(&ticket, reason, now);
         ticket
     }
 

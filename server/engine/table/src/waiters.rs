@@ -236,6 +236,9 @@ impl Table {
         let waiter = self.leave(number);
         let op = waiter.op();
         let waited_ns = now.saturating_sub(waiter.arrived_ns);
+        for &cell in waiter.keys.cells() {
+            self.tally_wait(cell, waiter.reported(now), false);
+        }
         let shared = if let KeyRefs::Shared { cell, .. } = waiter.keys {
             cell
         } else {

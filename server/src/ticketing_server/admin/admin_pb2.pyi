@@ -73,6 +73,7 @@ class StatusResponse(_Message):
     shared_tickets: int
     table_version: int
     stuck_tickets: int
+    contended_keys: MutableSequence[ContendedKey]
     def __init__(
         self,
         *,
@@ -101,6 +102,21 @@ class StatusResponse(_Message):
         shared_tickets: int | None = ...,
         table_version: int | None = ...,
         stuck_tickets: int | None = ...,
+        contended_keys: Iterable[ContendedKey] | None = ...,
+    ) -> None: ...
+
+class ContendedKey(_Message):
+    key: bytes
+    waits: int
+    total_wait_ms: int
+    gave_up: int
+    def __init__(
+        self,
+        *,
+        key: bytes | None = ...,
+        waits: int | None = ...,
+        total_wait_ms: int | None = ...,
+        gave_up: int | None = ...,
     ) -> None: ...
 
 class Pause(_Message):

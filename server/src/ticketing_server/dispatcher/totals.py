@@ -12,6 +12,11 @@ class Totals:
         self._table = table
         self._baseline: TableCounts | None = None
 
+    @property
+    def is_counting(self) -> bool:
+        """Whether the replay of the past is over."""
+        return self._baseline is not None
+
     def begin_counting(self) -> None:
         """Report the events that follow. Only the first call has an effect."""
         if self._baseline is None:

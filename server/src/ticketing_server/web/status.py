@@ -47,6 +47,7 @@ class StatusPage:
         summary = summary_fields(counters, self._state)
         return {
             **summary,
+            "contended_keys": contended_fields(self._dispatcher),
             "uptime_s": round(self._clock_s() - self._started_s, 3),
             "tickets_listed": [ticket_fields(ticket, self._state) for ticket in tickets],
             "waiters_listed": [waiter_fields(waiter) for waiter in waiters],
@@ -86,6 +87,19 @@ def summary_fields(counters: Counters, state: ServerState) -> dict[str, Any]:
         "requests_total": sum(counters.requests.values()),
         "tickets_ended_total": counters.tickets_ended,
     }
+
+
+def contended_fields(dispatcher: Dispatcher) -> list[dict[str, Any]]:
+    """Return the last minute's contended keys as JSON, most waiting first."""
+    return [
+        {
+            "key": escape(contended.key),
+            "waits": contended.waits,
+            "total_wait_s": _seconds(contended.total_wait_ns),
+            "gave_up": contended.gave_up,
+        }
+        for contended in dispatcher.contended_keys()
+    ]
 
 
 def _pause_fields(pause: Pause) -> dict[str, Any] | None:

@@ -1,6 +1,6 @@
 //! Logs the lock table's events, limits that were reached, and holders that have disconnected.
 
-use ticketing_table::counts::{Event, GaveUp, Obstacle};
+use ticketing_table::counts::{Event, GaveUp, Hold, Obstacle, Wait};
 use ticketing_table::table::MS;
 
 use super::{Dispatcher, Identity, Mode};
@@ -15,8 +15,8 @@ const GRACE_TOO_SHORT: &str = "\
     a client still uses a ticket that this server has forgotten, and grants have begun, so \
     its key may have two holders; set --restart-grace to your longest lease";
 const KEY_STUCK: &str = "\
-    this holder keeps others out and still renews its ticket; if it hangs, stop it; if it is \
-    meant to hold the key for so long, add the key to --long-held-keys";
+    this ticket has long kept others out; if its holder hangs or has died, stop the holder and \
+    end the ticket; if the key is meant to be held so long, add it to --long-held-keys";
 
 impl<S, M: Mode> Dispatcher<S, M> {
     pub(crate) fn log_limit(&mut self, resource: &'static str, limit: u64, now: u64) {
@@ -45,6 +45,13 @@ impl<S, M: Mode> Dispatcher<S, M> {
         self.log.always(Level::Warning, "limit_reached", "", fields);
     }
 
+    /// Log the events of `Table::end_minute`, unless following. The driver keeps the time.
+    pub fn end_minute(&mut self, now: u64) {
+        for event in self.mode.end_minute(now) {
+            self.log_table_event(event, now);
+        }
+    }
+
     pub(crate) fn log_table_event(&mut self, event: Event, now: u64) {
         match event {
             // Memory mode may have lowered the table's limit.
@@ -59,18 +66,40 @@ impl<S, M: Mode> Dispatcher<S, M> {
                     .concat()
                 });
             }
-            Event::Slow(keys, token, client, held_ns, reason) => {
+            Event::Slow {
+                keys,
+                hold,
+                reason,
+                next,
+            } => {
                 let name = "slow_hold";
-                let rate_limit = || self.log.allow(now, Level::Info, name);
+                let rate_limit = |allowance| self.log.allow(now, Level::Info, allowance);
+                let slow_ns = Some(hold.held_ns);
                 if let Some(last) =
                     self.repeats
-                        .allow((name, &keys, reason), Some(held_ns), now, rate_limit)
+                        .allow(name, (&keys, reason), slow_ns, now, rate_limit)
                 {
-                    let mut fields = ticket_fields(keys, token, client, held_ns);
+                    let mut fields = ticket_fields(keys, hold.token, hold.client, hold.held_ns);
                     fields.push(("reason", Value::text(reason)));
-                    let fields = [fields, self.name_client(client), last].concat();
+                    fields.extend(self.name_client(hold.client));
+                    fields.extend(next.into_iter().flat_map(|wait| self.wait_fields(wait)));
+                    fields.extend(last);
                     self.log.always(Level::Info, name, "", fields);
                 }
+            }
+            Event::Contended(contended, hold, wait) => {
+                self.log.limited(now, Level::Info, "key_contended", "", || {
+                    let first = vec![
+                        ("keys", Value::List(vec![contended.key])),
+                        ("total_wait_s", Value::seconds(contended.total_wait_ns)),
+                        ("waits", Value::plain(contended.waits)),
+                        ("gave_up", Value::plain(contended.gave_up)),
+                        ("token", Value::plain(hold.token)),
+                        ("client_id", Value::plain(hold.client)),
+                        ("held_s", Value::seconds(hold.held_ns)),
+                    ];
+                    [first, self.name_client(hold.client), self.wait_fields(wait)].concat()
+                });
             }
             Event::GaveUp(gave_up) => self.log_gave_up(gave_up, now),
             Event::Stuck {
@@ -123,6 +152,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
     fn log_gave_up(&mut self, gave_up: GaveUp, now: u64) {
         let name = gave_up.name();
         let GaveUp {
+            wait,
             waited_for,
             waiters,
             reason,
@@ -130,23 +160,26 @@ impl<S, M: Mode> Dispatcher<S, M> {
             keys,
         } = gave_up;
         let (slow_ns, allowance) = match obstacle {
-            Obstacle::Ticket { held_ns, .. } if held_ns > self.limits.slow_hold_ms * MS => {
+            Obstacle::Ticket(Hold { held_ns, .. }) if held_ns > self.limits.slow_hold_ms * MS => {
                 (Some(held_ns), name)
             }
-            Obstacle::Ticket { .. } => (None, SHORT_HOLDS),
+            Obstacle::Ticket(_) => (None, SHORT_HOLDS),
             _ => (None, name),
         };
-        let rate_limit = || self.log.allow(now, Level::Info, allowance);
-        let subject = (allowance, &waited_for, reason);
-        let Some(last) = self.repeats.allow(subject, slow_ns, now, rate_limit) else {
+        let rate_limit = |allowance| self.log.allow(now, Level::Info, allowance);
+        let subject = (&waited_for, reason);
+        let Some(last) = self
+            .repeats
+            .allow(allowance, subject, slow_ns, now, rate_limit)
+        else {
             return;
         };
         let (mut fields, client) = match obstacle {
-            Obstacle::Ticket {
+            Obstacle::Ticket(Hold {
                 token,
                 client,
                 held_ns,
-            } => (ticket_fields(keys, token, client, held_ns), Some(client)),
+            }) => (ticket_fields(keys, token, client, held_ns), Some(client)),
             Obstacle::Waiter { client, .. } => {
                 let fields = vec![
                     ("keys", Value::List(keys)),
@@ -170,6 +203,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
                 .into_iter()
                 .flat_map(|client| self.name_client(client)),
         );
+        fields.extend(self.wait_fields(wait));
         fields.extend(last);
         self.log.always(Level::Info, name, "", fields);
     }
@@ -192,6 +226,17 @@ impl<S, M: Mode> Dispatcher<S, M> {
                     [first, connection.fields()].concat()
                 });
         }
+    }
+
+    /// Return how long a waiter has waited, and its label and address if they are known.
+    fn wait_fields(&self, wait: Wait) -> Fields {
+        let known = self.name_client(wait.client);
+        let mut fields = vec![("waited_s", Value::seconds(wait.waited_ns))];
+        for (name, source) in [("waiter", "label"), ("waited_from", "peer")] {
+            let found = known.iter().find(|(field, _)| *field == source);
+            fields.extend(found.map(|(_, value)| (name, value.clone())));
+        }
+        fields
     }
 
     fn name_client(&self, client: u64) -> Fields {

@@ -1,6 +1,7 @@
 //! What a dispatcher is given: its limits, its secrets, and the mode that executes its requests.
 
 use ticketing_table::constants_gen::*;
+use ticketing_table::counts::Event;
 use ticketing_table::table::Table;
 use ticketing_table::weight::Load;
 
@@ -123,6 +124,9 @@ pub trait Mode: Sized {
 
     /// Return the time on the clock by which the table's leases end.
     fn table_time(&self, now: u64) -> u64;
+
+    /// Call `Table::end_minute`, and return the events that this server must log.
+    fn end_minute(&mut self, now: u64) -> Vec<Event>;
 
     /// Return how many bytes may be read from a connection in this turn. With 0, its input must
     /// wait.

@@ -3,6 +3,7 @@
 use std::mem::take;
 
 use ticketing_table::batch::{self, Batch};
+use ticketing_table::counts::Event;
 use ticketing_table::patterns::KeyPatterns;
 use ticketing_table::table::Table;
 use ticketing_table::weight::Load;
@@ -33,6 +34,11 @@ impl Mode for Memory {
 
     fn table_time(&self, now: u64) -> u64 {
         now
+    }
+
+    fn end_minute(&mut self, now: u64) -> Vec<Event> {
+        self.table.end_minute(now);
+        take(&mut self.table.counts.events)
     }
 
     fn part_bytes<S>(&self, _: &Connection<S>) -> usize {

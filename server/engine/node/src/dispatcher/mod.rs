@@ -297,6 +297,7 @@ impl<S, M: Mode> Dispatcher<S, M> {
 
     /// Ask every client to leave.
     pub fn drain(&mut self, now: u64) {
+        self.end_minute(now);
         self.is_draining = true;
         self.mode.begin_drain();
         while let Some(&handle) = self.handshakes.last() {

@@ -10,12 +10,18 @@ use crate::logger::{Fields, Value};
 const WINDOW_NS: u64 = 60 * SECOND;
 /// More lines than the rate limits of these events allow in one window.
 const REMEMBERED_MAX: usize = 600;
+/// How many repeats about slow tickets are still logged. Each window without a line restores one.
+const SPARE_MAX: u64 = 9;
+/// These lines have a rate limit of their own, so that they can't hide another key's first.
+const SPARE_LINES: &str = "spare_lines";
 
 struct Line {
     logged_ns: u64,
     slow_ns: Option<u64>,
     /// How many lines have been dropped since this one.
     repeats: u64,
+    /// How many repeats may still be logged.
+    spare: u64,
 }
 
 #[derive(Default)]
@@ -27,31 +33,41 @@ pub(super) struct Repeats {
 
 impl Repeats {
     /// Like `Logger::allow`, but count and drop a repeat before it reaches the rate limit. `slow_ns`
-    /// is the hold time, if the line is about a slow ticket.
+    /// is the hold time, if the line is about a slow ticket. `rate_limit` gets the name of the
+    /// allowance to use.
     pub fn allow(
         &mut self,
+        allowance: &'static str,
         subject: impl Hash,
         slow_ns: Option<u64>,
         now: u64,
-        rate_limit: impl FnOnce() -> Option<Fields>,
+        rate_limit: impl FnOnce(&'static str) -> Option<Fields>,
     ) -> Option<Fields> {
-        let subject = self.lines.hasher().hash_one(subject);
+        let subject = self.lines.hasher().hash_one((allowance, subject));
+        let mut spare = SPARE_MAX;
         if let Some(last) = self.lines.get_mut(&subject) {
             let has_doubled = slow_ns
                 .zip(last.slow_ns)
                 .is_some_and(|(new, old)| new / 2 >= old);
             if now < last.logged_ns + WINDOW_NS && !has_doubled {
+                if slow_ns.is_some() && last.spare > 0 && rate_limit(SPARE_LINES).is_some() {
+                    last.spare -= 1;
+                    return Some(Fields::new());
+                }
                 last.repeats += 1;
                 return None;
             }
+            let quiet_windows = (now.saturating_sub(last.logged_ns) / WINDOW_NS).saturating_sub(1);
+            spare = spare.min(last.spare + quiet_windows);
         }
-        let mut fields = rate_limit()?;
+        let mut fields = rate_limit(allowance)?;
         let last = self.lines.insert(
             subject,
             Line {
                 logged_ns: now,
                 slow_ns,
                 repeats: 0,
+                spare,
             },
         );
         if let Some(Line {
@@ -77,10 +93,10 @@ impl Repeats {
 mod tests {
     use super::*;
 
-    /// Return the line's count of repeats, or None if the line is dropped.
+    /// Return the line's count of repeats, or None if the line is dropped. No line is spare.
     fn log(repeats: &mut Repeats, subject: u64, held_ns: u64, now_s: u64) -> Option<u64> {
-        match &repeats.allow(subject, Some(held_ns), now_s * SECOND, || {
-            Some(Fields::new())
+        match &repeats.allow("event", subject, Some(held_ns), now_s * SECOND, |name| {
+            (name != SPARE_LINES).then(Fields::new)
         })?[..]
         {
             [("repeats", Value::Plain(count))] => Some(count.parse().unwrap()),
@@ -97,10 +113,33 @@ mod tests {
         assert_eq!(by_hold, [Some(0), None, None, Some(2), None]);
     }
 
+    /// Return how many of 20 equal lines are logged.
+    fn burst(repeats: &mut Repeats, slow_ns: Option<u64>, minute: u64) -> usize {
+        let now = minute * 60 * SECOND;
+        let log = |_| repeats.allow("event", 0, slow_ns, now, |_| Some(Fields::new()));
+        (0..20).filter_map(log).count()
+    }
+
+    #[test]
+    fn each_quiet_minute_restores_one_of_nine_spare_lines() {
+        let repeats = &mut Repeats::default();
+        let logged = [0, 1, 2, 6, 60].map(|minute| burst(repeats, Some(10), minute));
+        assert_eq!(logged, [10, 1, 1, 4, 10]);
+    }
+
+    #[test]
+    fn a_short_hold_gets_no_spare_line() {
+        assert_eq!(burst(&mut Repeats::default(), None, 0), 1);
+    }
+
     #[test]
     fn a_line_that_the_rate_limit_omits_is_not_remembered() {
         let repeats = &mut Repeats::default();
-        assert!(repeats.allow(0_u64, Some(10), 0, || None).is_none());
+        assert!(
+            repeats
+                .allow("event", 0_u64, Some(10), 0, |_| None)
+                .is_none()
+        );
         assert_eq!(log(repeats, 0, 10, 1), Some(0));
     }
 

@@ -3,6 +3,7 @@
 use ticketing_node::cluster::status::{ClusterStatus, Kind, MemberStatus};
 use ticketing_node::dispatcher::{Connection, Mode};
 use ticketing_node::raft::state::Role as RaftRole;
+use ticketing_table::counts::ContendedKey;
 use ticketing_table::keys::KeyRefs;
 use ticketing_table::table::{MS, Table};
 
@@ -120,7 +121,17 @@ impl<C: Backend> Host<'_, C> {
             shared_tickets: table.sharing.tickets as u64,
             table_version: table.version.into(),
             stuck_tickets: table.stuck(0).count() as u64,
+            contended_keys: Vec::from_iter(table.contended_keys().into_iter().map(contended_key)),
         }
+    }
+}
+
+fn contended_key(contended: ContendedKey) -> pb::ContendedKey {
+    pb::ContendedKey {
+        key: contended.key,
+        waits: contended.waits,
+        total_wait_ms: contended.total_wait_ns / MS,
+        gave_up: contended.gave_up,
     }
 }
 
@@ -199,7 +210,7 @@ pub fn waiter(core: &impl Backend, number: u32, now: u64) -> pb::Waiter {
         state: state.into(),
         name,
         peer,
-        waited_ms: now.saturating_sub(waiter.arrived_ns) / MS,
+        waited_ms: now.saturating_sub(waiter.joined_ns) / MS,
         left_ms: waiter
             .wait_end_ns
             .map(|end_ns| end_ns.saturating_sub(now) / MS),

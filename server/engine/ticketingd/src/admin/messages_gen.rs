@@ -118,6 +118,20 @@ pub struct StatusResponse {
     pub table_version: u32,
     #[prost(uint64, tag = "25")]
     pub stuck_tickets: u64,
+    #[prost(message, repeated, tag = "26")]
+    pub contended_keys: Vec<ContendedKey>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ContendedKey {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub waits: u64,
+    #[prost(uint64, tag = "3")]
+    pub total_wait_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub gave_up: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

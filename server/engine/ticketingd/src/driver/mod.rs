@@ -48,6 +48,7 @@ use crate::settings::values::Address;
 
 /// The longest sleep. The poll's clock stops while the machine is suspended, but ours doesn't.
 const TICK_NS: u64 = 500 * MS;
+const MINUTE_NS: u64 = 60_000 * MS;
 /// The most that the time between two turns counts for in a client's timeout. The rest of a longer
 /// gap is a stall: the process was stopped, or its machine was paused.
 const GAP_NS_MAX: u64 = 1500 * MS;
@@ -79,6 +80,8 @@ pub struct Server<C> {
     due_ns: u64,
     /// When `tick` runs next.
     tick_ns: u64,
+    /// When `Dispatcher::end_minute` runs next.
+    minute_ends_ns: u64,
     /// If the next turn ends after this time, the server has stalled since then.
     stalls_at_ns: u64,
     /// How late the recent ticks were.
@@ -351,6 +354,7 @@ impl<C: Core> Server<C> {
             buffer: vec![0; PART_BYTES],
             due_ns: now,
             tick_ns: now + TICK_NS,
+            minute_ends_ns: now + MINUTE_NS,
             stalls_at_ns: now + GAP_NS_MAX,
             lags_ns: [0; LAG_SAMPLES],
         };
@@ -562,6 +566,10 @@ impl<C: Core> Server<C> {
     }
 
     fn tick(&mut self, now: u64) {
+        if now >= self.minute_ends_ns {
+            self.minute_ends_ns = now + MINUTE_NS;
+            self.core.dispatcher().end_minute(now);
+        }
         self.lags_ns.rotate_left(1);
         self.lags_ns[0] = now - self.tick_ns;
         self.tick_ns = now + TICK_NS;

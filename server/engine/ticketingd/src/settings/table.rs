@@ -125,7 +125,7 @@ pub const SETTINGS: &[Setting] = &[
     setting("log-level", "info", Kind::Choice(&["debug", "info", "warning", "error"]),
         "the least severe log level that is written"),
     setting("log-slow-holds", "1s", Kind::Duration(0, 86_400_000),
-        "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait; 0 turns these lines off, and also those about waiters that give up"),
+        "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait; 0 turns these lines off, and also the reports about waiters that give up and about contended keys"),
     setting("long-held-keys", "*leader", Kind::KeyPatterns,
         "keys, with their prefix, that are meant to be held for long; their holders never count as stuck, nor their waiters as the oldest"),
     setting("ready-file", "", Kind::File,

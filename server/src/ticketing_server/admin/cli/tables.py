@@ -200,7 +200,7 @@ def waiter_json(waiter: pb.Waiter) -> dict[str, Any]:
 
 
 def status_table(status: pb.StatusResponse) -> str:
-    """Format a node's status, followed by a table of cluster slots."""
+    """Format a node's status, followed by tables of cluster slots and contended keys."""
     waiters = f"{status.waiters_attached} attached, {status.waiters_held_back} held back,"
     rows = [
         ("version", f"{escape(status.version)} ({escape(status.engine)})"),
@@ -234,7 +234,17 @@ def status_table(status: pb.StatusResponse) -> str:
     text = state_line(status.state) + align(rows[0], rows[1:])
     if status.members:
         text += "\n" + members_table(status.members)
+    if status.contended_keys:
+        text += "\n" + _contended_table(status.contended_keys)
     return text
+
+
+def _contended_table(contended: Iterable[pb.ContendedKey]) -> str:
+    rows = (
+        (short_duration(it.total_wait_ms), str(it.waits), str(it.gave_up), keys([it.key]))
+        for it in contended
+    )
+    return align(("WAITED", "WAITS", "GAVE UP", "CONTENDED IN THE LAST MINUTE"), rows)
 
 
 def _tickets_text(status: pb.StatusResponse) -> str:
@@ -306,6 +316,7 @@ def status_json(status: pb.StatusResponse) -> dict[str, Any]:
         },
         "longest_queue": status.longest_queue,
         "oldest_waiter_age_ms": status.oldest_waiter_age_ms,
+        "contended_keys": [_contended_json(contended) for contended in status.contended_keys],
         "connections": status.connections,
         "grants": status.grants,
         "loop_lag_ms": status.loop_lag_us / 1_000,
@@ -315,6 +326,15 @@ def status_json(status: pb.StatusResponse) -> dict[str, Any]:
         "commit_index": status.commit_index,
         "checksum": status.checksum.hex() or None,
         "members": [_member_json(member) for member in status.members],
+    }
+
+
+def _contended_json(contended: pb.ContendedKey) -> dict[str, Any]:
+    return {
+        "key": escape(contended.key),
+        "waits": contended.waits,
+        "total_wait_ms": contended.total_wait_ms,
+        "gave_up": contended.gave_up,
     }
 
 

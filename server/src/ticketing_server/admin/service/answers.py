@@ -70,6 +70,10 @@ def status(host: Host) -> pb.StatusResponse:
         grants=counters.grants_immediate + counters.grants_handoff,
         loop_lag_us=int(state.loop_lag_s * 1_000_000),
     )
+    response.contended_keys.extend(
+        pb.ContendedKey(key=key, waits=waits, total_wait_ms=total_wait_ns // _MS, gave_up=gave_up)
+        for key, waits, total_wait_ns, gave_up in host.dispatcher.contended_keys()
+    )
     if host.node is not None:
         info = host.node.cluster_info()
         response.node_id = info.node_id

@@ -110,6 +110,7 @@ impl<S> Dispatcher<S, Serving> {
     /// Stop serving clients after losing leadership, and close the connections that were served.
     /// Their queued requests are dropped.
     fn end_term(&mut self, now: u64) {
+        self.end_minute(now);
         self.mode.leading_term = 0;
         self.mode.queue = TurnQueue::new(self.mode.queue.work_max);
         let frame = frames::leader(&self.authority.leader);

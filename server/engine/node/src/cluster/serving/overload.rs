@@ -21,7 +21,7 @@ impl Serving {
     }
 
     /// Whether this node leads, and has applied all entries of earlier terms.
-    fn has_current_table(&self) -> bool {
+    pub(super) fn has_current_table(&self) -> bool {
         self.leading_term > 0 && self.leading_term == self.replica.term
     }
 }
