@@ -1,4 +1,4 @@
-"""Makes requests slow in four ways, and finds each holder with the default log and the manual."""
+"""Makes requests slow in several ways, and finds the keys and holders with the manual."""
 
 import re
 
@@ -9,6 +9,7 @@ from runbooks import Reader, follows, on_both_servers
 
 pytestmark = pytest.mark.slow
 ENTRY = "troubleshooting.md#a-request-was-slow"
+CONTENDED = "troubleshooting.md#find-the-most-contended-keys"
 # deploy/machines has a real journal.
 JOURNAL = "journalctl() { cat /var/lib/service/log; }"
 
@@ -38,8 +39,11 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
         host.profile = JOURNAL
 
     def expect(*words: str) -> None:
+        (key,) = re.findall(r"keys=(\S+)", words[0])
+
         def find() -> bool:
-            printed = "".join(host.attempt(reader.use(search)).stdout for host in hosts)
+            script = reader.use(search).replace("orders/1", key)
+            printed = "".join(host.attempt(script).stdout for host in hosts)
             lines = printed.splitlines()
             wanted = (*words, f" peer={client_host.address}:")
             return any(all(word in f"{line} " for word in wanted) for line in lines)
@@ -53,7 +57,7 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     expect(" waiter_gave_up keys=orders/1 ", " label=slow-job;", " reason=timed_out ")
     client_host.run("touch slow-job.done")
     expect(" slow_hold keys=orders/1 ", " label=slow-job;", " reason=released ")
-    expect(" slow_hold ", " token=", " held_s=", " client_id=")
+    expect(" slow_hold keys=orders/1 ", " token=", " held_s=", " waiter=", " waited_s=")
 
     for name in ("first", "second"):
         start_job(client_host, name, "pool", "limit=2")
@@ -73,3 +77,30 @@ def test_the_log_names_the_key_and_the_holder(site: Site, reader: Reader) -> Non
     (client_id,) = re.findall(r" lease_over keys=orders/killed .*( client_id=\d+)", log)
     assert re.search(rf" holder_disconnected .* label=killed;.*{client_id}\b", log)
     assert not re.search(" holder_disconnected .* label=slow-job;", log)
+
+
+@on_both_servers
+@follows(CONTENDED)
+def test_the_most_contended_keys_are_found_now_and_later(site: Site, reader: Reader) -> None:
+    hosts, client_host = site.cluster(), site.client_host
+    status, add_up = reader.blocks(CONTENDED)
+    for host in hosts:
+        host.profile = JOURNAL
+    for name, key, wait_s in (("often", "a key", 1), ("long", "orders/1", 5)):
+        start_job(client_host, name, key)
+        for _ in range(2):
+            client_host.run(f"ticketing run --wait {wait_s}s '{key}' -- true", code=75)
+
+    for host in hosts:
+        *_, head, first, second = reader.run(status, host).splitlines()
+        assert head.endswith("CONTENDED IN THE LAST MINUTE")
+        assert first.endswith("  orders/1")
+        assert second.endswith("  a key")
+
+    # A leader that steps down ends its minute at once.
+    leader = site.leader()
+    leader.admin("transfer")
+    sums = r'1\d s of waiting, 2 gave up: orders/1\n\d s of waiting, 2 gave up: "a key"\n'
+    eventually(lambda: re.fullmatch(sums, reader.run(add_up, *hosts)), "the log has both keys")
+    (search,) = reader.blocks(ENTRY)
+    assert re.search(" key_contended keys=orders/1 .* label=long;", reader.run(search, leader))
