@@ -61,6 +61,7 @@ async def photograph(chromium: str, console_url: str) -> bytes:
         await page.goto(console_url)
         await page.get_by_text("Longest wait").wait_for()
         height = await page.evaluate("document.body.offsetHeight")
+        await page.set_viewport_size({"width": WIDTH_PX, "height": height})
         clip = {"x": 0, "y": 0, "width": WIDTH_PX, "height": height, "scale": SCALE}
         # Playwright's own screenshots are PNG or JPEG, which are larger.
         session = await page.context.new_cdp_session(page)

@@ -115,6 +115,12 @@ def test_health_is_a_sentence() -> None:
     assert health(state) == ("warning", "This server is shutting down.")
 
 
+def test_a_wait_is_a_warning_after_ten_minutes() -> None:
+    state = ServerState("0", "python", Limits())
+    assert health(state, oldest_wait_ns=600 * SECOND)[0] == "good"
+    assert health(state, oldest_wait_ns=601 * SECOND)[0] == "warning"
+
+
 def work(cpu_s: float) -> None:
     until_s = time.thread_time() + cpu_s
     while time.thread_time() < until_s:

@@ -7,9 +7,13 @@ from ticketing_server.web.metrics import ServerState
 
 type Level = Literal["good", "warning", "bad"]
 LAG_MAX_S = 0.1
+LONG_WAIT_MINUTES = 10
+"""The alert TicketingLongWait has the same threshold."""
 
 
-def health(state: ServerState, stuck_tickets: int = 0) -> tuple[Level, str]:
+def health(
+    state: ServerState, stuck_tickets: int = 0, oldest_wait_ns: int = 0
+) -> tuple[Level, str]:
     """Return the severity level and summary shown at the top of the console."""
     if state.draining:
         return "warning", "This server is shutting down."
@@ -25,6 +29,9 @@ def health(state: ServerState, stuck_tickets: int = 0) -> tuple[Level, str]:
         if old := [f"node {member.slot}" for member in status.members if member.blocks_upgrade]:
             level = "warning" if level == "good" else level
             text = f"{text} The upgrade waits for {' and '.join(old)}."
+    if oldest_wait_ns > LONG_WAIT_MINUTES * 60 * 10**9:
+        level = "warning" if level == "good" else level
+        text = f"A client has waited for over {LONG_WAIT_MINUTES} minutes. {text}"
     if stuck_tickets:
         verb = "ticket is" if stuck_tickets == 1 else "tickets are"
         level = "warning" if level == "good" else level

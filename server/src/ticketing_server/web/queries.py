@@ -22,12 +22,19 @@ from ticketing_server.dispatcher.interface import (
 from ticketing_server.driver.logger import escape, unescape
 from ticketing_server.driver.walker import Walker
 from ticketing_server.protocol.constants_gen import KEY_BYTES_MAX
+from ticketing_server.table.patterns import KeyPatterns
 from ticketing_server.web.costly import CHEAP_S, FRESH_FOR_COSTS
 from ticketing_server.web.health import health
 from ticketing_server.web.history import History, quantile
 from ticketing_server.web.metrics import ServerState
 from ticketing_server.web.site import Request, Response, refused
-from ticketing_server.web.status import limit_fields, summary_fields, ticket_fields, waiter_fields
+from ticketing_server.web.status import (
+    contended_fields,
+    limit_fields,
+    summary_fields,
+    ticket_fields,
+    waiter_fields,
+)
 
 KEYS_PER_PAGE = 50
 WAITERS_PER_PAGE = 100
@@ -70,6 +77,7 @@ class Queries:
         self._dispatcher = dispatcher
         self._counters = counters
         self._state = state
+        self._long_held = KeyPatterns(state.limits.long_held_keys)
         self._history = history
         self._walker = walker
         self._turn = turn
@@ -101,7 +109,7 @@ class Queries:
     def _overview(self) -> dict[str, Any]:
         first = self._dispatcher.oldest_waiter()
         counters = self._counters()
-        level, text = health(self._state, counters.stuck_tickets)
+        level, text = health(self._state, counters.stuck_tickets, counters.oldest_waiter_age_ns)
         driver = self._state.driver
         syncs = (
             None
@@ -116,6 +124,7 @@ class Queries:
             "actions_off": self._actions_off,
             "oldest_waiter": None if first is None else waiter_fields(first),
             "stuck": [self._row(row) for row in self._dispatcher.stuck_rows(STUCK_SHOWN)],
+            "contended_keys": contended_fields(self._dispatcher),
             "sync_p99_s": syncs,
             "history": self._history.fields(),
         }
@@ -194,6 +203,7 @@ class Queries:
     def _row(self, row: KeyRow) -> dict[str, Any]:
         return {
             "key": escape(row.key),
+            "long_held": row.key in self._long_held,
             "ticket": None if row.ticket is None else ticket_fields(row.ticket, self._state),
             "holder_count": row.holders,
             **limit_fields(row.limit),

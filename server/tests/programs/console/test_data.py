@@ -153,3 +153,4 @@ def test_the_oldest_waiter_is_no_standby(program: list[str]) -> None:
             waiter.ping()
             found = get(server, "overview")["oldest_waiter"]
             assert (found and found["keys"]) == oldest
+            assert get(server, "key", key=key)["long_held"] == (oldest is None)

@@ -30,7 +30,7 @@ static ASSETS: &[Asset] = assets! {
     "image/svg+xml": "icon.svg";
     "text/javascript; charset=utf-8":
         "actions.js", "chart.js", "dom.js", "format.js", "main.js", "parts.js", "server.js",
-        "views.js";
+        "stuck.js", "views.js";
 };
 
 pub fn at(path: &str) -> Option<&'static Asset> {

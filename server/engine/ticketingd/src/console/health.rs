@@ -11,9 +11,11 @@ use crate::joined;
 use crate::status::pause_text;
 
 const LAG_MAX_NS: u64 = 100 * MS;
+/// The alert `TicketingLongWait` has the same threshold.
+const LONG_WAIT_MINUTES: u64 = 10;
 
 /// Return `good`, `warning` or `bad`, and the text at the top of the console.
-pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
+pub fn health(host: &Host<impl Backend>, oldest_wait_ms: u64) -> (&'static str, String) {
     let node = host.core.report(host.now);
     let pause = host.core.pause(host.now);
     if host.core.is_stopping() {
@@ -32,6 +34,10 @@ pub fn health(host: &Host<impl Backend>) -> (&'static str, String) {
         Some(node) => cluster(&node.status),
         None => ("good", "The server is up and serves clients.".into()),
     };
+    if oldest_wait_ms > LONG_WAIT_MINUTES * 60_000 {
+        level = if level == "good" { "warning" } else { level };
+        text = format!("A client has waited for over {LONG_WAIT_MINUTES} minutes. {text}");
+    }
     if let count @ 1.. = host.core.view().table().stuck(0).count() {
         let verb = if count == 1 {
             "ticket is"

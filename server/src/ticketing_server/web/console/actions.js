@@ -1,15 +1,15 @@
 // The dialog in which an administrator confirms an action.
 
 import { h, update } from "./dom.js";
-import { client, isolated, plural, readable } from "./format.js";
-import { act } from "./server.js";
+import { client, count, isolated, plural, readable } from "./format.js";
+import { act, query } from "./server.js";
 
 const dialog = document.getElementById("dialog");
 // The secret is only remembered until the page is closed.
 let secret = "";
 
-// `action` is { path, title, text, button, parameters, choices }. Calls `report` with the text and the
-// kind of a notice, if there is news of the action that the dialog can't show.
+// `action` is { path, title, text, button, parameters, choices, explain }. Calls `report` with the text
+// and the kind of a notice, if there is news of the action that the dialog can't show.
 export function confirm(action, report) {
   const progress = h("p", { class: "warning", role: "status" });
   const error = h("p", { class: "error", role: "alert" });
@@ -50,11 +50,12 @@ export function confirm(action, report) {
       report(answer, "good");
     } catch (failure) {
       const unknown = `The server doesn't answer. “${action.button}” may or may not have taken effect.`;
+      const refusal = (await action.explain?.(failure)) ?? failure.message;
       if (isOpen()) {
-        error.textContent = failure.status ? failure.message : unknown;
+        error.textContent = failure.status ? refusal : unknown;
         if (failure.status === 401) password.select();
       } else {
-        report(failure.status ? `“${action.button}” failed. ${failure.message}` : unknown, "bad");
+        report(failure.status ? `“${action.button}” failed. ${refusal}` : unknown, "bad");
       }
     }
     setPending(false);
@@ -62,6 +63,14 @@ export function confirm(action, report) {
   dialog.replaceChildren(form);
   dialog.showModal();
   reason.focus();
+}
+
+// Returns what to say if the server doesn't know the ticket, or null after any other failure.
+async function hasEnded(key, ticket, failure) {
+  const now = failure.status === 404 && await query("key", { key }).catch(() => null);
+  if (!now) return null;
+  const holders = now.holder_count > 1 ? `${count(now.holder_count)} others hold` : `${now.ticket ? isolated(client(now.ticket).name) : "Nobody"} holds`;
+  return `The ticket of ${isolated(client(ticket).name)} had already ended, so nothing has changed. ${holders} ${readable(key)} now.`;
 }
 
 // `isFirstPage` says whether `queue` begins with the waiter at the front.
@@ -75,6 +84,7 @@ export function release({ key, holder_count, queue, waiters }, ticket, isFirstPa
     title: `End the ticket of ${isolated(client(ticket).name)}?`,
     text: `It loses ${ticket.keys.map(readable).join(", ")} at once, even if it is still working.${others} ${next ? `${isolated(client(next).name)} is next in the queue.` : queued}`,
     button: "End ticket",
+    explain: (failure) => hasEnded(key, ticket, failure),
     isDanger: true,
   };
 }

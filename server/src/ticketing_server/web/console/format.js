@@ -30,8 +30,8 @@ export function duration(seconds) {
   return `${Math.floor(whole / size)} ${name}${more ? ` ${more} ${rest[0]}` : ""}`;
 }
 
-// Writes a waiter's time, to follow "at least". The server counts it from the client's last
-// reconnection, such as after a change of leader.
+// Writes a waiter's time, to follow "at least". It omits downtime, and a node that has loaded a snapshot
+// counts it from the client's last reconnection.
 export const lowerBound = (seconds) => (seconds < 0.001 ? "0 ms" : duration(seconds));
 
 // Writes how long a ticket has been held. Only in memory mode is that exact: a stored ticket outlives

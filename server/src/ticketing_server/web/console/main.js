@@ -23,6 +23,8 @@ let pages = history.state?.pages ?? firstPages();
 // Scrolls to the reader's place, once the next data is drawn.
 let scrollToPlace = null;
 let shown = null;
+// The route whose data is on the page, if any.
+let drawn = null;
 let run = 0;
 let timer = 0;
 let answeredAt = 0;
@@ -89,32 +91,43 @@ function draw(to) {
   }[to.view]();
   update($("view"), content);
   actions.updateDrain(server);
+  drawn = to;
   const { node, mode } = server;
-  const nodes = mode === "cluster" ? "Cluster" : "Server";
-  document.querySelector("[data-view=cluster]").textContent = nodes;
-  const title = to.view === "key" ? readable(data.key) : { overview: "Overview", keys: "Keys", cluster: nodes }[to.view];
-  document.title = `${title} · Ticketing`;
-  for (const link of document.querySelectorAll("[data-view]")) {
-    const isHere = link.dataset.view === (to.view === "key" ? "keys" : to.view);
-    if (isHere) link.setAttribute("aria-current", "page");
-    else link.removeAttribute("aria-current");
-  }
+  document.querySelector("[data-view=cluster]").textContent = mode === "cluster" ? "Cluster" : "Server";
+  markPlace(to, to.view === "key" && readable(data.key));
   $("node").textContent = mode === "cluster" ? `node ${node.slot}, ${node.leader_slot === node.slot ? "leader" : node.role}` : `${mode} mode`;
   notify("");
 }
 
-// Says why there is no new data, and dims what may be out of date.
+// Marks the view in the navigation and in the page's title.
+function markPlace({ view }, title) {
+  const here = document.querySelector(`[data-view=${view === "key" ? "keys" : view}]`);
+  document.querySelector("[aria-current]")?.removeAttribute("aria-current");
+  here.setAttribute("aria-current", "page");
+  document.title = `${title || here.textContent} · Ticketing`;
+}
+
+function clearView() {
+  drawn = null;
+  $("search").hidden = true;
+  update($("view"));
+}
+
+// Says why there is no new data. Dims what may be out of date, and removes what belongs to another address.
 function fail(error) {
-  if (error instanceof Refused && error.status === 401) {
+  const isRefused = error instanceof Refused;
+  if (isRefused && error.status === 401) {
     $("token-form").hidden = false;
-    $("search").hidden = true;
-    update($("view"));
+    clearView();
     notify(hasToken ? "This token is wrong." : "");
     return;
   }
-  const isRefused = error instanceof Refused;
-  if (isRefused && !server) update($("view"));
-  const age = answeredAt > 0 && ` What you see is ${duration((Date.now() - answeredAt) / 1000)} old.`;
+  const to = route();
+  if (drawn?.view !== to.view || drawn.key !== to.key) {
+    clearView();
+    markPlace(to);
+  }
+  const age = drawn !== null && ` What you see is ${duration((Date.now() - answeredAt) / 1000)} old.`;
   notify(isRefused ? error.message : "The server doesn't answer.", age);
 }
 

@@ -18,7 +18,21 @@ export function clientName(item) {
     item.connected === false && h("span", { class: "tag bad" }, "disconnected"));
 }
 
-export const stuckTag = (ticket) => ticket.stuck && h("span", { class: "tag bad" }, "stuck");
+export const stuckTag = (isStuck) => isStuck && h("span", { class: "tag bad" }, "stuck");
+export const longHeldTag = ({ long_held }) => long_held && h("span", { class: "tag" }, "long-held");
+
+// The server marks one of a semaphore's tickets as stuck, which may be the only healthy one. So the
+// console marks the key instead. A writer needs every reader to leave, so a marked reader is to blame.
+export const isSemaphore = ({ holder_count, shared }) => holder_count > 1 && !shared;
+
+export function isStuckSemaphore(server, row) {
+  const tickets = [row.ticket, ...(row.holders ?? [])];
+  return isSemaphore(row) && (tickets.some(({ stuck }) => stuck) || server.stuck.some(({ key }) => key === row.key));
+}
+
+export const canEnd = (server) => !server.actions_off && server.knows_clients;
+export const endButton = (action, { token }) => h("button", { class: "danger", "data-do": action, "data-token": token, "aria-label": `End ticket ${token}` }, "End ticket …");
+export const ACTION_COLUMN = { title: "Action", kind: "action" };
 
 // A table that becomes a list of cards on narrow screens. Columns are { title, kind }, and rows are
 // { key, cells }. The roles are written out, because browsers drop them when CSS changes the layout.
@@ -44,18 +58,22 @@ export function sharers({ holder_count, limit, shared }) {
   return shared ? plural(holder_count, "reader") : `${count(holder_count)} of at most ${count(limit)}`;
 }
 
+export const sharersTag = (row) => h("span", { class: "tag shared" }, sharers(row));
+
+function keyCells(server, row) {
+  const { key, ticket, waiters, waited_s } = row;
+  return [
+    [keyLink(key), longHeldTag(row), stuckTag(isStuckSemaphore(server, row))],
+    ticket ? [clientName(ticket), stuckTag(ticket.stuck && !isSemaphore(row)), ticket.limit !== 1 && sharersTag(row)] : h("span", { class: "dim" }, server.grants_paused ? "unknown: grants are paused" : "nobody"),
+    ticket ? heldFor(server, ticket) : NONE,
+    ticket ? duration(ticket.left_s) : NONE,
+    h("span", { class: waiters && !row.long_held ? "waiting" : "dim" }, count(waiters)),
+    waited_s === null ? NONE : `≥ ${lowerBound(waited_s)}`,
+  ];
+}
+
 export function keyTable(server, label, keys) {
-  return table(label, KEY_COLUMNS, keys.map(({ key, ticket, waiters, waited_s, ...row }) => ({
-    key,
-    cells: [
-      keyLink(key),
-      ticket ? [clientName(ticket), stuckTag(ticket), ticket.limit !== 1 && h("span", { class: "tag shared" }, sharers(row))] : h("span", { class: "dim" }, server.grants_paused ? "unknown: grants are paused" : "nobody"),
-      ticket ? heldFor(server, ticket) : NONE,
-      ticket ? duration(ticket.left_s) : NONE,
-      waiters ? h("span", { class: "waiting" }, count(waiters)) : h("span", { class: "dim" }, "0"),
-      waited_s === null ? NONE : `≥ ${lowerBound(waited_s)}`,
-    ],
-  })));
+  return table(label, KEY_COLUMNS, keys.map((row) => ({ key: row.key, cells: keyCells(server, row) })));
 }
 
 export function empty(title, text) {

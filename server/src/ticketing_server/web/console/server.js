@@ -10,6 +10,9 @@ export class Refused extends Error {
   }
 }
 
+// Some refusals are worded for the command line, where they follow a prefix.
+const sentence = (text) => text.replace(/^[a-z]/, (letter) => letter.toUpperCase()).replace(/[^.]$/, "$&.");
+
 let token = "";
 
 export function setToken(value) {
@@ -27,7 +30,7 @@ async function send(path, parameters, options, secret) {
   });
   // The server never answers with these. A proxy does if it can't reach the server.
   if (answer.status >= 500) throw new Error(`a proxy answered with ${answer.status}`);
-  if (!answer.ok) throw new Refused(answer.status, (await answer.text()).trim());
+  if (!answer.ok) throw new Refused(answer.status, sentence((await answer.text()).trim()));
   return answer;
 }
 

@@ -3,7 +3,11 @@
 import { chart } from "./chart.js";
 import { h } from "./dom.js";
 import { NONE, bucket, client, count, duration, heldFor, lowerBound, percentile99, plural, readable, sharing } from "./format.js";
-import { clientName, empty, facts, keyLink, keyTable, pager, sharers, stuckTag, table } from "./parts.js";
+import {
+  ACTION_COLUMN, canEnd, clientName, empty, endButton, facts, isSemaphore, isStuckSemaphore, keyLink, keyTable, pager, sharers,
+  stuckTag, table,
+} from "./parts.js";
+import { STUCK_HOLDER, STUCK_SEMAPHORE, stuckTickets } from "./stuck.js";
 
 const last = (values) => values.at(-1) ?? null;
 
@@ -37,27 +41,20 @@ function ticketsNote({ knows_clients, connections, held_keys, shared_tickets }) 
   return [shared && `${shared}, `, `${plural(connections, "client")} connected`];
 }
 
-const canEnd = (server) => !server.actions_off && server.knows_clients;
-const endButton = (action, { token }) => h("button", { class: "danger", "data-do": action, "data-token": token, "aria-label": `End ticket ${token}` }, "End ticket …");
-const ACTION_COLUMN = { title: "Action", kind: "action" };
-const STUCK_COLUMNS = [
+const CONTENDED_COLUMNS = [
   { title: "Key", kind: "main" },
-  { title: "Held by", kind: "who" },
-  { title: "Token", kind: "address" },
-  { title: "Held for", kind: "number" },
+  { title: "Total wait", kind: "number" },
+  { title: "Waits", kind: "number" },
+  { title: "Gave up", kind: "number" },
 ];
-const STUCK_ADVICE = "If it hangs, stop its program, or end its ticket. If it is meant to hold the key for so long, add the key to --long-held-keys.";
 
-function stuckTickets(server) {
-  const { stuck, stuck_tickets: total } = server;
+function contended(keys) {
   return h("section", { class: "card list" },
-    h("div", { class: "head" }, h("h2", {}, "Stuck tickets"), total > stuck.length && h("span", { class: "dim" }, `the oldest ${count(stuck.length)} of ${count(total)}`)),
-    table("Stuck tickets", [...STUCK_COLUMNS, ...(canEnd(server) ? [ACTION_COLUMN] : [])], stuck.map(({ key, ticket }) => ({
-      key: ticket.token,
-      cells: [keyLink(key), clientName(ticket), h("code", {}, ticket.token), heldFor(server, ticket), ...(canEnd(server) ? [endButton("releaseStuck", ticket)] : [])],
-    }))),
-    h("p", { class: "foot" }, `Each holder keeps others out and still renews its lease. ${STUCK_ADVICE}`,
-      server.actions_off && server.knows_clients && ` To end tickets here, ${server.actions_off}.`));
+    h("div", { class: "head" }, h("h2", {}, "Contended keys"), h("span", { class: "dim" }, "in about the last minute")),
+    table("Contended keys", CONTENDED_COLUMNS, keys.map(({ key, total_wait_s, waits, gave_up }) => ({
+      key,
+      cells: [keyLink(key), duration(total_wait_s), count(waits), h("span", { class: gave_up ? "waiting" : "dim" }, count(gave_up))],
+    }))));
 }
 
 function headline(server) {
@@ -82,6 +79,7 @@ export function overview(server, { keys, age_s }) {
       h("div", { class: "head" }, h("h2", {}, "Longest queues", asOf(age_s)), h("a", { href: "#/keys" }, "All keys")),
       queued.length ? keyTable(server, "Longest queues", queued) : empty("Nobody is waiting", "As soon as clients wait for a key, you can see here who holds it."),
       oldest && h("p", { class: "foot" }, "Longest wait, apart from long-held keys: ", h("strong", { dir: "auto" }, client(oldest).name), ` has been waiting for at least ${lowerBound(oldest.waited_s)} for `, keyLink(oldest.keys[0]))),
+    server.contended_keys.length > 0 && contended(server.contended_keys),
   ];
 }
 
@@ -124,7 +122,7 @@ function holder(server, { key, ticket, waiters }) {
   const others = ticket.keys.filter((other) => other !== key);
   return h("section", { class: "card holder" },
     h("div", { class: "head" },
-      h("div", {}, h("h2", {}, "Held by"), h("p", { class: "value" }, clientName(ticket), stuckTag(ticket))),
+      h("div", {}, h("h2", {}, "Held by"), h("p", { class: "value" }, clientName(ticket), stuckTag(ticket.stuck))),
       canEnd(server) && h("button", { class: "danger", "data-do": "release" }, "End ticket …")),
     facts([
       ["Held for", heldFor(server, ticket)],
@@ -134,7 +132,7 @@ function holder(server, { key, ticket, waiters }) {
       ["Token", h("code", {}, ticket.token)],
       others.length && ["Held together with", others.map((other) => [keyLink(other), " "])],
     ]),
-    ticket.stuck && h("p", { class: "hint" }, `This holder keeps others out and still renews its lease. ${STUCK_ADVICE}`),
+    ticket.stuck && h("p", { class: "hint" }, STUCK_HOLDER),
     ticket.connected === false && h("p", { class: "hint" }, `The client isn't connected. If it doesn't return, the key is free in ${duration(ticket.left_s)}.`),
     server.actions_off && server.knows_clients && h("p", { class: "hint" }, `To end tickets here, ${server.actions_off}.`));
 }
@@ -147,12 +145,13 @@ const HOLDER_COLUMNS = [
 ];
 
 function holders(server, data, passed) {
+  const isStuck = isStuckSemaphore(server, data);
   return h("section", { class: "card list holders" },
-    h("div", { class: "head" }, h("h2", {}, `Held by ${sharers(data)}`), h("span", { class: "dim" }, "oldest first")),
+    h("div", { class: "head" }, h("h2", {}, `Held by ${sharers(data)}`, stuckTag(isStuck)), h("span", { class: "dim" }, "oldest first")),
     table("Holders, oldest first", [...HOLDER_COLUMNS, ...(canEnd(server) ? [ACTION_COLUMN] : [])], data.holders.map((ticket) => ({
       key: ticket.token,
       cells: [
-        [clientName(ticket), stuckTag(ticket), h("span", { class: "tag shared" }, sharing(ticket))],
+        [clientName(ticket), stuckTag(ticket.stuck && !isSemaphore(data)), h("span", { class: "tag shared" }, sharing(ticket))],
         h("code", {}, ticket.token),
         heldFor(server, ticket),
         duration(ticket.left_s),
@@ -160,6 +159,7 @@ function holders(server, data, passed) {
       ],
     }))),
     pager({ passed, shown: data.holders.length, total: data.holder_count, noun: "holders", hasMore: data.holders_after !== null, list: "holders" }),
+    isStuck && h("p", { class: "foot" }, STUCK_SEMAPHORE),
     server.actions_off && server.knows_clients && h("p", { class: "foot" }, `To end tickets here, ${server.actions_off}.`));
 }
 
@@ -170,6 +170,7 @@ export function key(server, data, passed, holdersPassed) {
   return [
     h("nav", { "aria-label": "Breadcrumb", class: "crumbs" }, h("a", { href: "#/keys" }, "Keys"), " / "),
     h("h1", { class: "key" }, readable(data.key)),
+    data.long_held && h("p", { class: "dim" }, "This key matches --long-held-keys, so long holds and waits are expected, as in an election. They fire no alert."),
     isShared ? holders(server, data, holdersPassed) : holder(server, data),
     (queue.length || passed > 0) && h("section", { class: "card list" },
       h("div", { class: "head" }, h("h2", {}, `Queue of ${plural(waiters, "waiter")}`), h("span", { class: "dim" }, "next first")),
