@@ -1,5 +1,6 @@
 """Tests where a stuck ticket shows. `tests/table/test_stuck.py` has the rule."""
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -107,6 +108,22 @@ def test_a_standby_is_not_the_oldest_waiter(program: list[str], mode: dict[str, 
             return gauge(server, "oldest_waiter_age_seconds") > 0
 
         eventually(counts_the_other, "another waiter counts")
+
+
+@pytest.mark.slow
+def test_an_idle_server_repeats_the_warning_after_a_minute(
+    program: list[str], tmp_path: Path
+) -> None:
+    tokens = write_old_tickets(tmp_path, b"job")
+    with durable(program, tmp_path) as server:
+        keep_others_out(server, tokens).close()
+
+        def ages_s() -> list[float]:
+            return list(map(float, re.findall(r" held_s=(\S+)", server.logged(" key_stuck "))))
+
+        eventually(lambda: len(ages_s()) == 2, "the warning is repeated", wait_s=90 + WAIT_S)
+        first_s, second_s = ages_s()
+        assert second_s - first_s >= 30
 
 
 @pytest.mark.slow
