@@ -27,18 +27,17 @@ impl Table {
     /// Note a ticket that has just ended, if one of its keys has a waiter.
     #[inline(always)]
     pub(crate) fn ticket_ended(&mut self, ticket: &Ticket, reason: End, now: u64) {
-        if self.slow_hold_ns == NEVER {
+        if self.queues.len() == 0 || self.slow_hold_ns == NEVER {
             return;
         }
-        let hold = ticket.reported(now);
         let mut has_waiter = false;
         for &cell in ticket.keys.cells() {
             if self.keys[cell].queue != NONE {
                 has_waiter = true;
-                self.tally_hold(cell, hold);
+                self.tally_hold(cell, ticket.reported(now));
             }
         }
-        if has_waiter && hold.held_ns > self.slow_hold_ns {
+        if has_waiter && now.saturating_sub(ticket.began_ns) > self.slow_hold_ns {
             self.report_slow_hold(ticket, reason, now);
         }
     }
