@@ -17,6 +17,9 @@ use ticketing_table::table::{Limits, SHARING_VERSION, TABLE_VERSION, Table};
 use ticketing_table::trim::TrimSchedule;
 use ticketing_table::wire::{self, Frame};
 
+/// The fields of a `ContendedKey`, in their order.
+type ContendedRow = (Vec<u8>, u64, u64, u64);
+
 /// A lock table, as a Python object.
 #[pyclass(name = "Table", module = "ticketing_engine")]
 struct PyTable {
@@ -146,8 +149,7 @@ impl PyTable {
         self.change(|table, _| table.forget_contention())
     }
 
-    /// Return the fields of each `ContendedKey`.
-    fn contended_keys(&self) -> PyResult<Vec<(Vec<u8>, u64, u64, u64)>> {
+    fn contended_keys(&self) -> PyResult<Vec<ContendedRow>> {
         let keys = self.read()?.contended_keys().into_iter();
         Ok(Vec::from_iter(keys.map(|it| {
             (it.key, it.waits, it.total_wait_ns, it.gave_up)
