@@ -17,6 +17,9 @@ use ticketing_table::table::{Limits, SHARING_VERSION, TABLE_VERSION, Table};
 use ticketing_table::trim::TrimSchedule;
 use ticketing_table::wire::{self, Frame};
 
+/// The fields of a `ContendedKey`, in their order.
+type ContendedRow = (Vec<u8>, u64, u64, u64);
+
 /// A lock table, as a Python object.
 #[pyclass(name = "Table", module = "ticketing_engine")]
 struct PyTable {
@@ -140,6 +143,21 @@ impl PyTable {
 
     fn report_slow_holds(&mut self, over_ms: u64) -> PyResult<()> {
         self.change(|table, _| table.report_slow_holds(over_ms))
+    }
+
+    fn end_minute(&mut self, now_ns: u64) -> PyResult<()> {
+        self.change(|table, _| table.end_minute(now_ns))
+    }
+
+    fn forget_contention(&mut self) -> PyResult<()> {
+        self.change(|table, _| table.forget_contention())
+    }
+
+    fn contended_keys(&self) -> PyResult<Vec<ContendedRow>> {
+        let keys = self.read()?.contended_keys().into_iter();
+        Ok(Vec::from_iter(keys.map(|it| {
+            (it.key, it.waits, it.total_wait_ns, it.gave_up)
+        })))
     }
 
     fn expect_long_holds(&mut self, patterns: Vec<String>) -> PyResult<()> {
@@ -414,8 +432,8 @@ mod ticketing_engine {
 
     #[pymodule_export]
     use super::inspect::{
-        counts, holders, keys, oldest_arrived_ns, oldest_began_ns, oldest_of, queue, sizes,
-        slot_of, stuck, waiters,
+        counts, holders, keys, oldest_arrived_ns, oldest_began_ns, oldest_of, oldest_waiter, queue,
+        sizes, slot_of, stuck, waiters,
     };
     #[pymodule_export]
     use super::{Inbox, PyTable};
