@@ -184,7 +184,7 @@ const SERVER = {
       "name": "log-slow-holds",
       "default": "1s",
       "takes": "a duration from 0 to 1d, with its unit (ms, s, m, h, d)",
-      "about": "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait; 0 turns these lines off, and also those about waiters that give up",
+      "about": "a ticket that is held for longer is logged, with its keys and its holder, if it ends while others wait; 0 turns these lines off, and also the reports about waiters that give up and about contended keys",
       "kind": "duration",
       "low": 0,
       "high": 86400000
