@@ -242,6 +242,19 @@ def test_namesakes_in_the_same_trouble_each_get_their_alerts(case: str, tmp_path
     expect(placed(series, "east") | placed(series, "west"), twice, tmp_path)
 
 
+@pytest.mark.parametrize(
+    "case", ["all is well", "a node is down", "a cluster is down", "a single server is down"]
+)
+def test_a_label_that_up_lacks_changes_no_alert(case: str, tmp_path: Path) -> None:
+    """Prometheus doesn't apply `metric_relabel_configs` to `up`."""
+    series, firing = CASES[case]
+    relabelled = {
+        key if key.startswith("up{") else key.replace("{", '{team="x", '): values
+        for key, values in series.items()
+    }
+    expect(relabelled, firing, tmp_path)
+
+
 def test_a_fast_disk_does_not_hide_its_slow_namesake(tmp_path: Path) -> None:
     slow, fast = syncs("c", fast=0, slow=10), syncs("c", fast=10_000, slow=0)
     check = {
