@@ -22,8 +22,9 @@ use ticketing_node::storage::wal::segment_name;
 use self::server::{ID, SEGMENT_BYTES, Server, open_store};
 
 /// The most that a server may allocate for an empty input, and for each byte of input. A packed
-/// group of a few bytes becomes a whole sector.
-const BASE_BYTES: usize = 1 << 20;
+/// group of a few bytes becomes a whole sector, and each of a check's lock tables reserves its
+/// tallies of contended keys.
+const BASE_BYTES: usize = 3 << 19;
 const BYTES_PER_BYTE: usize = 128;
 
 /// Where a group's header has these fields.
