@@ -173,7 +173,7 @@ def test_a_node_has_the_ports_and_exit_codes_of_the_page(site: Site, reader: Rea
     assert {name: int(ready[name].rpartition(":")[2]) for name in ports} == ports
     assert {"url", "slot", "mode", "pid"} <= set(ready)
     assert ("listen-v3" in ready) == (site.program == REFERENCE)
-    node.run(site.program, code=3)
+    node.run(f"{site.program} --data-dir off", code=3)
     node.run(f"{site.program} --listen nonsense", code=2)
     node.admin("nonsense", code=2)
     node.run("systemctl stop ticketing")

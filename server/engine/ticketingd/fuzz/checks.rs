@@ -28,7 +28,10 @@ pub fn handshake(input: &[u8]) -> bool {
     let Some((&control, data)) = input.split_first() else {
         return false;
     };
-    let limits = Settings::load(&Given::default()).unwrap().limits;
+    let mut given = Given::default();
+    let listen = Given::setting_of_flag("listen").unwrap();
+    given.add_flag(listen, "127.0.0.1:0").unwrap();
+    let limits = Settings::load(&given).unwrap().limits;
     let secrets = vec![Secret::new("fuzzer", SECRET).unwrap()];
     let mut dispatcher = Dispatcher::new(
         limits,
