@@ -90,7 +90,7 @@ def check_views(opened: BrowserPage, *, has_axe: bool) -> None:
     page = opened.show("keys")
     shown = rows(page)
     assert len(shown) == 50
-    assert sum("700" in text for text in shown.values()) == 1
+    assert [key for key, text in shown.items() if "700" in text.split()] == ["orders/42"]
     # All other keys shown have exactly one waiter.
     assert all(re.search(r"\b1\b", text) for key, text in shown.items() if key != "orders/42")
     sync_api.expect(page.locator(".count")).to_contain_text("10,000 keys")
