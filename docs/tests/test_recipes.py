@@ -1,5 +1,6 @@
 """Tests that the example programs in the documentation run as written."""
 
+import json
 import os
 import re
 import shutil
@@ -119,6 +120,50 @@ def test_sigterm_stops_the_waiters_and_lets_the_running_jobs_finish(server: Serv
             it.kill()
     assert (printed.count(b"finished"), warnings, it.returncode) == (2, b"", 0)
     assert server.counters().tickets == 0
+
+
+def test_a_thread_takes_its_key_again_and_others_wait(server: ServerThread, tmp_path: Path) -> None:
+    rival = """
+    def take():
+        with reentrant(client, "k") as later:
+            print(later.token > outer.token)
+    with reentrant(client, "k"):
+        pass
+    other = threading.Thread(target=take)
+    other.start()
+    while not client.inspect("k").waiter_count:
+        pass
+    outer.extend()
+    """
+    program = recipe("reentrant").replace("with ticketing.connect() as client,", "with")
+    program = program.replace("thread = ", "client = ticketing.connect()\nthread = ") + rival
+    assert start(program, server, tmp_path).communicate(timeout=LONG)[0] == "True\nTrue\n"
+    assert start(recipe("reentrant"), server, tmp_path).communicate(timeout=LONG)[0] == "True\n"
+    assert server.counters().tickets == 0
+
+
+@pytest.mark.parametrize(
+    "step", ["    version, record = claim(", "    create(folder, version + 1, r"]
+)
+def test_a_paused_holder_cannot_change_a_fenced_file(
+    server: ServerThread, tmp_path: Path, step: str
+) -> None:
+    program = named_block((DOCS / "fencing.md").read_text("utf-8"), "files")
+    before, _, after = program.rpartition(f"\n{step}")
+    paused = f"import signal\n{before}\n    os.kill(os.getpid(), signal.SIGSTOP)\n{step}{after}"
+    with start(paused, server, tmp_path) as old:
+        try:
+            assert os.WIFSTOPPED(os.waitpid(old.pid, os.WUNTRACED)[1])
+            with ticketing.sync.connect(server.url, secret=SECRET) as client:
+                client.adopt(f"{client.inspect('counter').holders[0].token}:counter").release()
+            assert [start(program, server, tmp_path).wait(LONG) for _ in range(2)] == [0, 0]
+            files = {it: it.read_text() for it in (tmp_path / "counter").iterdir()}
+            old.send_signal(signal.SIGCONT)
+            assert old.wait(LONG) == 1
+        finally:
+            old.kill()
+    assert files == {it: it.read_text() for it in (tmp_path / "counter").iterdir()}
+    assert json.loads(files[max(files)])["count"] == 2
 
 
 def test_the_next_copy_leads_after_a_crash_and_after_a_stop(

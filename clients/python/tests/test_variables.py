@@ -63,7 +63,7 @@ def test_the_default_address_is_not_blamed_if_it_was_given(monkeypatch: pytest.M
 @pytest.mark.parametrize("api", [ticketing, ticketing.sync])
 @pytest.mark.parametrize(
     ("value", "prefix", "count"),
-    [("a/", "", 1), ("a/", "b/", 1), ("a/ ", "a/", 1), ("é/", "é/".encode(), 0), ("", "a/", 0)],
+    [("a/", "", 0), ("a/", "b/", 1), ("a/ ", "a/", 1), ("é/", "é/".encode(), 0), ("", "a/", 0)],
 )
 def test_a_new_client_warns_if_the_prefix_variable_differs(
     monkeypatch: pytest.MonkeyPatch,
@@ -82,8 +82,10 @@ def test_a_new_client_warns_if_the_prefix_variable_differs(
 def test_the_warning_is_visible_without_any_logging_setup(monkeypatch: pytest.MonkeyPatch) -> None:
     """REQ-URL-PREFIXVARIABLE"""
     monkeypatch.setenv("TICKETING_KEY_PREFIX", "staging/")
-    done = run_program("import ticketing.sync; ticketing.sync.connect(lazy=True)", NOWHERE)
+    done = run_program(
+        "import ticketing.sync; ticketing.sync.connect(key_prefix='a/', lazy=True)", NOWHERE
+    )
     assert done.stderr == (
-        "TICKETING_KEY_PREFIX is 'staging/', but this client's key prefix is ''; the client"
+        "TICKETING_KEY_PREFIX is 'staging/', but this client's key prefix is 'a/'; the client"
         " doesn't read that variable, so pass its value as key_prefix\n"
     )

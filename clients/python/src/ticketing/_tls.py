@@ -150,6 +150,10 @@ class Tls:
         self._options = replace(options, key_password=options.key_password or "")
         self.server_name = options.server_name
 
+    def __reduce__(self) -> tuple[type[Tls], tuple[TlsOptions | ssl.SSLContext]]:
+        """Let a copy read the files itself, because a context can't be pickled."""
+        return Tls, (self._options or self.context,)
+
     def read_again(self) -> None:
         """Update `context` from the files. If they are unusable, raise InvalidArgumentError."""
         if self._options is None:

@@ -6,8 +6,8 @@ blocking client calls the hook on a separate thread. Exceptions raised by the ho
 otherwise ignored.
 """
 
-from dataclasses import dataclass
-from typing import ClassVar
+from dataclasses import asdict, dataclass
+from typing import Any, ClassVar
 
 from ticketing.errors import LostReason
 
@@ -20,6 +20,24 @@ class Event:
     """The base class of all events."""
 
     kind: ClassVar[str] = "event"
+
+    def as_json(self) -> dict[str, Any]:
+        """Return the kind and the fields, ready for `json.dumps` or a structured logger.
+
+        The token is a string, because JavaScript and `jq` would round the number. Keys are text,
+        with escapes for bytes that aren't UTF-8.
+        """
+        fields = {"kind": self.kind} | asdict(self)
+        if "keys" in fields:
+            fields["keys"] = [
+                key if isinstance(key, str) else key.decode(errors="backslashreplace")
+                for key in fields["keys"]
+            ]
+        if "token" in fields:
+            fields["token"] = str(fields["token"])
+        if isinstance(reason := fields.get("reason"), LostReason):
+            fields["reason"] = reason.value
+        return fields
 
 
 @dataclass(frozen=True, slots=True)

@@ -85,7 +85,7 @@ def escaped(text: str | bytes) -> str:
 
 def say_warning(level: str, text: str) -> None:
     """Print a line of the client's log, if it is a warning or an error."""
-    if level in ("warning", "error") and not text.startswith(PREFIX_VARIABLE):
+    if level in ("warning", "error"):
         say(text)
 
 
