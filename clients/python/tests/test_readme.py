@@ -1,6 +1,5 @@
 """Tests that the README's example matches the example file, and that it runs."""
 
-import dataclasses
 import inspect
 import json
 import re
@@ -109,8 +108,8 @@ def test_the_example_of_an_outage_passes() -> None:
 def test_the_example_turns_an_event_into_json() -> None:
     (code,) = re.findall(r"`(json\.dumps.*?)`", README)
     event = ticketing.events.Lost(("a", b"\xff"), 7, ticketing.LostReason.EXPIRED)
-    text = eval(code, {"json": json, "dataclasses": dataclasses, "event": event})
-    assert json.loads(text)["token"] == 7
+    text = eval(code, {"json": json, "event": event})
+    assert json.loads(text)["token"] == "7"
 
 
 @pytest.mark.parametrize(
