@@ -6,6 +6,7 @@ import io.github.ticketingproject.core.Settings;
 import io.github.ticketingproject.core.Urls;
 import io.github.ticketingproject.wire.ConstantsGen;
 import java.io.IOException;
+import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.nio.charset.StandardCharsets;
@@ -36,7 +37,7 @@ public final class ClientBuilder {
     private byte[] secret;
     private String name;
     private byte[] label;
-    private byte[] keyPrefix = {};
+    private byte[] keyPrefix;
     private AcquireOptions defaults = new AcquireOptions();
     private SSLContext tlsContext;
     private Path tlsAuthority;
@@ -99,7 +100,8 @@ public final class ClientBuilder {
      * Sets the client name, which the server logs and {@code inspect} show. Defaults to {@code
      * TICKETING_NAME}, falling back to the host name and process id.
      *
-     * @param name the name; control characters are replaced with underscores
+     * @param name the name; control characters are replaced with underscores. A name that is too
+     *     long is cut and ends in "…", and the client logs a warning
      * @return this builder
      */
     public ClientBuilder name(String name) {
@@ -110,7 +112,8 @@ public final class ClientBuilder {
     /**
      * Sets a prefix that is added to every key sent to the server. It counts towards the 128-byte
      * limit. Tickets report their keys without the prefix. The client never takes its prefix from
-     * {@code TICKETING_KEY_PREFIX}, but logs a warning if that variable is set and differs.
+     * {@code TICKETING_KEY_PREFIX}, so it needs this option if that variable is set. An empty
+     * prefix then means none, and any other prefix that differs from the variable causes a warning.
      *
      * @param keyPrefix up to 127 bytes of UTF-8
      * @return this builder
@@ -415,9 +418,14 @@ public final class ClientBuilder {
         Supplier<byte[]> secrets = given != null ? () -> given : environment.secret(log);
         Transport transport = new Transport(tls, tlsContext == null, tlsServerName, secrets);
         EventHook hook = onEvent == null ? null : new EventHook(onEvent, log);
-        Driver driver = new Driver(settings(target), transport, resolver, log, hook, onFatalError);
-        environment.warnOfOtherPrefix(new String(keyPrefix, StandardCharsets.UTF_8), log);
-        return new ConnectedClient(driver, executor, keyPrefix.length > 0);
+        environment.checkPrefix(keyPrefix, log);
+        if (label == null) {
+            Labels.warningIfCut(chosenName(), VERSION)
+                    .ifPresent(text -> log.write(Level.WARNING, text));
+        }
+        Settings settings = settings(target);
+        Driver driver = new Driver(settings, transport, resolver, log, hook, onFatalError);
+        return new ConnectedClient(driver, executor, settings.keyPrefix().length > 0);
     }
 
     /** Returns the URL from the option or the variable, or null if neither has one. */
@@ -471,7 +479,7 @@ public final class ClientBuilder {
                         ? "the option secret(), not from TICKETING_SECRET or a file"
                         : environment.secretSource(),
                 fingerprint,
-                keyPrefix,
+                keyPrefix != null ? keyPrefix : new byte[0],
                 defaults.terms(),
                 Duration.ofMillis(connectForMs).toNanos(),
                 Duration.ofMillis(replyTimeoutMs).toNanos(),
@@ -479,8 +487,12 @@ public final class ClientBuilder {
                 onEvent != null);
     }
 
+    private String chosenName() {
+        return name != null ? name : environment.text("TICKETING_NAME", "");
+    }
+
     private String nameOrDefault() {
-        String given = name != null ? name : environment.text("TICKETING_NAME", "");
+        String given = chosenName();
         return given.isEmpty() ? hostName() + ":" + ProcessHandle.current().pid() : given;
     }
 

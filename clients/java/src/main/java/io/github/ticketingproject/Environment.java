@@ -49,16 +49,27 @@ record Environment(UnaryOperator<String> variables) {
                 : "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE";
     }
 
-    /** Warns if TICKETING_KEY_PREFIX suggests other keys than the client will use. */
-    void warnOfOtherPrefix(String keyPrefix, Log log) {
+    /**
+     * Refuses a missing prefix, which is null, if TICKETING_KEY_PREFIX is set. Warns if a prefix
+     * that isn't empty differs from that variable.
+     */
+    void checkPrefix(byte[] keyPrefix, Log log) {
         String value = variables.apply("TICKETING_KEY_PREFIX");
-        if (value != null && !value.isEmpty() && !value.equals(keyPrefix)) {
+        if (value == null || value.isEmpty()) {
+            return;
+        }
+        if (keyPrefix == null) {
+            String text =
+                    "TICKETING_KEY_PREFIX is %s, but the client doesn't read that variable; pass"
+                            + " its value as keyPrefix(), or an empty keyPrefix() to use none";
+            throw Arguments.invalid(text.formatted(Arguments.shown(value)));
+        }
+        String own = new String(keyPrefix, StandardCharsets.UTF_8);
+        if (!own.isEmpty() && !own.equals(value)) {
             String text =
                     "TICKETING_KEY_PREFIX is %s, but this client's key prefix is %s; the client"
                             + " doesn't read that variable, so pass its value as keyPrefix()";
-            log.write(
-                    Level.WARNING,
-                    text.formatted(Arguments.shown(value), Arguments.shown(keyPrefix)));
+            log.write(Level.WARNING, text.formatted(Arguments.shown(value), Arguments.shown(own)));
         }
     }
 

@@ -2,9 +2,47 @@ package io.github.ticketingproject;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Locale;
+import java.util.Map;
 
 /** A client event, passed to the hook set with {@link ClientBuilder#onEvent}. */
 public sealed interface Event {
+    /**
+     * Returns the kind and the fields, for a JSON library or a structured logger. The token is a
+     * string, because JavaScript and many log systems would round the number.
+     *
+     * @return a map with a {@code kind} such as {@code timed_out}, and durations in seconds
+     */
+    default Map<String, Object> asJson() {
+        return switch (this) {
+            case Granted e -> json("granted", e.keys, e.token, "waited", seconds(e.waited));
+            case Released e -> json("released", e.keys, e.token, "held", seconds(e.held));
+            case Extended e -> json("extended", e.keys, e.token, "remaining", seconds(e.remaining));
+            case Lost e ->
+                    json(
+                            "lost",
+                            e.keys,
+                            e.token,
+                            "reason",
+                            e.reason.name().toLowerCase(Locale.ROOT));
+            case TimedOut e ->
+                    Map.of("kind", "timed_out", "keys", e.keys, "waited", seconds(e.waited));
+            case Connected e -> Map.of("kind", "connected", "address", e.address);
+            case Disconnected e ->
+                    Map.of("kind", "disconnected", "address", e.address, "reason", e.reason);
+        };
+    }
+
+    private static Map<String, Object> json(
+            String kind, List<String> keys, long token, String field, Object value) {
+        return Map.of(
+                "kind", kind, "keys", keys, "token", Long.toUnsignedString(token), field, value);
+    }
+
+    private static double seconds(Duration duration) {
+        return duration.toNanos() / 1e9;
+    }
+
     /**
      * An acquire request was granted.
      *

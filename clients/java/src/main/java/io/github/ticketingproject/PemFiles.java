@@ -205,6 +205,13 @@ final class PemFiles {
         // A file may hold the key as well, which Java's parser would refuse.
         Matcher block = blocks(file, content, "CERTIFICATE");
         String blocks = block.results().map(MatchResult::group).collect(Collectors.joining("\n"));
+        if (blocks.isEmpty()
+                && new String(content, StandardCharsets.UTF_8).contains("BEGIN TRUSTED CERT")) {
+            String why =
+                    "it has only TRUSTED CERTIFICATE blocks, an OpenSSL format that Java can't"
+                            + " read: convert each block with openssl x509";
+            throw file.unusable(why, null);
+        }
         byte[] bytes = blocks.isEmpty() ? content : blocks.getBytes(StandardCharsets.UTF_8);
         try {
             Collection<? extends Certificate> found =

@@ -72,21 +72,30 @@ class SettingsTest {
 
     /** REQ-URL-PREFIXVARIABLE */
     @Test
-    void aPrefixVariableThatDiffersIsAWarning() throws Exception {
-        String warning =
-                "TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"\"; the client"
-                        + " doesn't read that variable, so pass its value as keyPrefix()";
-        assertEquals(1, logOfNewClient("staging/", "").count(warning));
-        assertEquals(1, logOfNewClient("a/ ", "a/").count("is \"a/ \", but"));
-        assertEquals(0, logOfNewClient("é/", "é/").count("TICKETING_KEY_PREFIX"));
-        assertEquals(0, logOfNewClient("", "a/").count("TICKETING_KEY_PREFIX"));
+    void thePrefixVariableNeedsTheOptionAndWarnsIfItDiffers() throws Exception {
+        ClientBuilder builder = builder(Map.of("TICKETING_KEY_PREFIX", "é/ "));
+        assertSays(
+                "TICKETING_KEY_PREFIX is \"é/ \", but the client doesn't read that variable",
+                fails(Kind.INVALID_ARGUMENT, builder::buildLazy));
+        assertEquals(1, logOf(builder.keyPrefix("é/")).count("key prefix is \"é/\""));
+        assertEquals(0, logOf(builder.keyPrefix("é/ ")).count("TICKETING_KEY_PREFIX"));
+        assertEquals(0, logOf(builder.keyPrefix("")).count("TICKETING_KEY_PREFIX"));
+        assertEquals(0, logOf(builder(Map.of("TICKETING_KEY_PREFIX", ""))).count("PREFIX"));
     }
 
-    private static SilentLogger logOfNewClient(String variable, String prefix) throws Exception {
+    /** REQ-BYTES-CUTNAME */
+    @Test
+    void aChosenNameThatIsCutIsAWarning() throws Exception {
+        String name = "n".repeat(64);
+        ClientBuilder builder = builder(Map.of("TICKETING_NAME", name));
+        assertEquals(1, logOf(builder).count(name + "\" is too long, so others see it as \"nn"));
+        assertEquals(0, logOf(builder.name("short")).count("too long"));
+        assertEquals(0, logOf(builder.name(name).label("own")).count("too long"));
+    }
+
+    private static SilentLogger logOf(ClientBuilder builder) throws Exception {
         SilentLogger log = new SilentLogger();
-        ClientBuilder builder =
-                builder(Map.of("TICKETING_KEY_PREFIX", variable)).url("ticketing://unused");
-        try (TicketingClient client = builder.keyPrefix(prefix).logger(log).buildLazy()) {
+        try (TicketingClient client = builder.logger(log).buildLazy()) {
             ((ConnectedClient) client).driver().log(System.Logger.Level.WARNING, "the last line");
             TestServer.eventually(
                     "the logger has every line", () -> log.count("the last line") == 1);
@@ -204,6 +213,15 @@ class SettingsTest {
                     fails(Kind.INVALID_ARGUMENT, builder::buildLazy));
         }
         builder(Map.of("TICKETING_CA_FILE", missing)).url("ticketing://unused").buildLazy().close();
+    }
+
+    @Test
+    void aFileOfTrustedCertificatesIsRefusedByItsFormat() throws Exception {
+        String block =
+                "-----BEGIN TRUSTED CERTIFICATE-----\nMAA=\n-----END TRUSTED CERTIFICATE-----\n";
+        Path file = Files.writeString(folder.resolve("trusted.pem"), block);
+        ClientBuilder builder = builder(Map.of()).url("ticketings://unused").tlsAuthority(file);
+        assertSays("TRUSTED CERTIFICATE", fails(Kind.INVALID_ARGUMENT, builder::buildLazy));
     }
 
     /** REQ-URL-SECRETFILE */

@@ -8,13 +8,20 @@ final class Identity {
     /** What one hello says about its sender. */
     record Sender(long clientId, int connection) {}
 
+    private final boolean isRandom;
     private long clientId;
     private boolean awaitsNonce;
     private int lastConnection;
 
     Identity(Settings settings) {
         clientId = settings.clientId();
-        awaitsNonce = settings.hasRandomId();
+        isRandom = settings.hasRandomId();
+        awaitsNonce = isRandom;
+    }
+
+    /** Lets the next greeting change a random id again (REQ-BYTES-NEWID). */
+    void renew() {
+        awaitsNonce = isRandom;
     }
 
     /**

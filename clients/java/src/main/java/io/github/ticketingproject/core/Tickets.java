@@ -68,6 +68,10 @@ final class Tickets {
                 .anyMatch(one -> one != null && one.isHeld() && one.grantedNs <= sinceNs);
     }
 
+    boolean isEmpty() {
+        return held.isEmpty();
+    }
+
     boolean hasToken(long token) {
         return held.containsKey(token);
     }

@@ -1,6 +1,7 @@
 package io.github.ticketingproject.core;
 
 import static io.github.ticketingproject.core.Rig.CLIENT_ID;
+import static io.github.ticketingproject.wire.ConstantsGen.ERROR_TAKEN_OVER;
 import static io.github.ticketingproject.wire.ConstantsGen.ROLE_FOLLOWER;
 import static io.github.ticketingproject.wire.ConstantsGen.ROLE_LEADER;
 import static org.junit.jupiter.api.Assertions.assertEquals;
@@ -60,8 +61,33 @@ class IdentityTest {
         expectHello(rig, CLIENT_ID ^ FIRST, 2);
     }
 
+    private static void outrank(Rig rig) {
+        rig.acquire("wanted", null, new Outcome());
+        rig.loseConnection();
+        rig.run(100);
+        rig.greet();
+        rig.reply('E', 0L, (byte) ERROR_TAKEN_OVER);
+        rig.run(500);
+        rig.welcome(ROLE_LEADER, LEADER);
+    }
+
+    /** REQ-BYTES-NEWID */
+    @Test
+    void anOutrankedCopyTakesANewIdUnlessItHoldsATicket() {
+        Rig copy = served(true, FIRST);
+        outrank(copy);
+        expectHello(copy, CLIENT_ID ^ FIRST ^ OTHER, 3);
+        Rig holder = served(true, FIRST);
+        holder.held(null);
+        outrank(holder);
+        expectHello(holder, CLIENT_ID ^ FIRST, 3);
+    }
+
     @Test
     void aGivenIdIsSentUnchanged() {
-        expectHello(served(false, FIRST), CLIENT_ID, 1);
+        Rig rig = served(false, FIRST);
+        expectHello(rig, CLIENT_ID, 1);
+        outrank(rig);
+        expectHello(rig, CLIENT_ID, 3);
     }
 }

@@ -79,7 +79,9 @@ class SharingTest {
         byte[] label = Labels.of("a b\u0085\ud83d\ud83d\ude00", "1");
         assertEquals("a b__\ud83d\ude00;java/1", new String(label, UTF_8));
         byte[] cut = Labels.of("é".repeat(40), "1");
-        assertEquals("é".repeat(28) + ";java/1", new String(cut, UTF_8));
+        assertEquals("é".repeat(27) + "…;java/1", new String(cut, UTF_8));
+        String longest = "n".repeat(57);
+        assertEquals(longest + ";java/1", new String(Labels.of(longest, "1"), UTF_8));
     }
 
     @Test
