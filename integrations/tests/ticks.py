@@ -205,6 +205,11 @@ class _Trial:
         found: dict[str, Any] = json.loads(self.server.get("/status", PATIENCE_S))
         return found
 
+    def locks(self) -> list[dict[str, Any]]:
+        """Return the tickets, except Spring Boot's claims, which block no later tick."""
+        listed = self.status()["tickets_listed"]
+        return [one for one in listed if "/Main.report@" not in one["keys"][0]]
+
     def note(self, event: str) -> float:
         now = time.time()
         self.events.append(f"{now:.3f} {event}")
@@ -266,7 +271,7 @@ class _Trial:
         now = time.time()
         return {
             ticket["client"]: now - ticket["held_s"]
-            for ticket in self.status()["tickets_listed"]
+            for ticket in self.locks()
             if not (pid := re.search(r":(\d+);", ticket["label"]))
             or not any(one.owns(int(pid[1])) for one in others)
         }
@@ -291,7 +296,7 @@ class _Trial:
         self.wait_until(began + 1 + max(self.schedule.hold_s, SPREAD_S) + 1)
         self.server.start()
         # A ticket that survives the outage may have lost its holder.
-        left_s = max((one["left_s"] for one in self.status()["tickets_listed"]), default=0)
+        left_s = max((one["left_s"] for one in self.locks()), default=0)
         back = self.note("the server is back")
         self.excused.append((began - SLACK_S, back + max(RECONNECT_S, left_s + GRACE_S)))
         self.wait_for_run(back)

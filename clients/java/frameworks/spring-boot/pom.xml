@@ -73,7 +73,7 @@
     </dependency>
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
-      <artifactId>shedlock-core</artifactId>
+      <artifactId>shedlock-spring</artifactId>
       <version>${shedlock.version}</version>
       <scope>provided</scope>
     </dependency>

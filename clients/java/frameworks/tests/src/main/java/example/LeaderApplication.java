@@ -11,7 +11,7 @@ import org.springframework.integration.support.leader.LockRegistryLeaderInitiato
 
 public final class LeaderApplication {
     public static void main(String[] arguments) throws InterruptedException {
-        var client = TicketingClient.builder().buildLazy();
+        var client = TicketingClient.builder().keyPrefix("billing/").buildLazy();
         var registry = new TicketingLockRegistry(client, Duration.ofSeconds(2));
         var leadership = new AtomicReference<Ticket>();
         var candidate =

@@ -7,6 +7,8 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.ticketingproject.shedlock.TicketingLockProvider;
 import io.github.ticketingproject.testing.FakeClient;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
@@ -51,6 +53,21 @@ class ShedLockTest {
         lock.unlock();
         lock(other, HOUR, ZERO).orElseThrow().unlock();
         assertThatThrownBy(lock::unlock).isInstanceOf(IllegalStateException.class);
+    }
+
+    @Test
+    void aTaskIsSkippedEvenIfTheHolderLeavesRightAfterTheRefusal() throws Exception {
+        Ticket holder = other.acquire(name);
+        InvocationHandler leaving =
+                (_, method, arguments) -> {
+                    if (method.getName().equals("inspectAsync")) {
+                        holder.release();
+                    }
+                    return method.invoke(client, arguments);
+                };
+        Class<?>[] types = {TicketingClient.class};
+        Object proxy = Proxy.newProxyInstance(getClass().getClassLoader(), types, leaving);
+        assertThat(lock((TicketingClient) proxy, HOUR, ZERO)).isEmpty();
     }
 
     @Test

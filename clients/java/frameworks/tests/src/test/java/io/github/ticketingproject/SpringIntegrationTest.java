@@ -8,6 +8,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import io.github.ticketingproject.TicketingException.Kind;
 import io.github.ticketingproject.integration.TicketingLock;
 import io.github.ticketingproject.integration.TicketingLockRegistry;
+import io.github.ticketingproject.testing.FakeClient;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.net.InetAddress;
@@ -204,6 +205,17 @@ class SpringIntegrationTest {
             shared.obtain(role).lock();
             assertThat(warnings.lines).singleElement().asString().contains("key-prefix");
             assertThat(other.inspect(role).holderCount()).isOne();
+        }
+    }
+
+    @Test
+    void theDefaultRoleNeedsAKeyPrefix() throws Exception {
+        assertThatThrownBy(new LockRegistryLeaderInitiator(registry)::start)
+                .hasMessageContaining("one leader between them");
+        try (TicketingClient prefixed = TestServer.shared().client().keyPrefix("a/").build()) {
+            for (TicketingClient own : List.of(prefixed, new FakeClient())) {
+                assertThat(new TicketingLockRegistry(own).obtain("leader").tryLock()).isTrue();
+            }
         }
     }
 

@@ -38,7 +38,9 @@ class SpringPropertiesTest {
     /** An application that prints its ticket's reference, which shows the key with its prefix. */
     public static final class Application {
         public static void main(String[] arguments) throws Exception {
-            try (var context = SpringApplication.run(TicketingAutoConfiguration.class, arguments);
+            var application = new SpringApplication(TicketingAutoConfiguration.class);
+            application.setEnvironmentPrefix(System.getenv("ENVIRONMENT_PREFIX"));
+            try (var context = application.run(arguments);
                     Ticket ticket = context.getBean(TicketingClient.class).acquire("k")) {
                 System.out.println("the reference is " + ticket.handOver());
             }
@@ -157,6 +159,16 @@ class SpringPropertiesTest {
         assertThat(run(variables, "--ticketing.key-prefix=own/"))
                 .containsPattern("the reference is \\d+:own%2Fk")
                 .doesNotContain("TICKETING_KEY_PREFIX");
+    }
+
+    @Test
+    void aPrefixVariableThatSpringDoesNotBindStopsTheStartup() throws Exception {
+        var variables =
+                Map.of(
+                        "TICKETING_URL", TestServer.shared().url(),
+                        "TICKETING_KEY_PREFIX", "staging/",
+                        "ENVIRONMENT_PREFIX", "billing");
+        assertThat(run(variables)).contains("doesn't read that variable");
     }
 
     /** Returns values as a properties file has them, and how their errors go on after the name. */

@@ -18,7 +18,7 @@ import java.util.concurrent.TimeUnit;
  */
 final class MinimumHold {
     /** How long the lease outlasts the hold, so that the release arrives before it runs out. */
-    private static final Duration RELEASE_MARGIN = Duration.ofMillis(500);
+    static final Duration RELEASE_MARGIN = Duration.ofMillis(500);
 
     /** How long an unlock waits for the ticket that covers the hold. */
     private static final Duration SUCCESSOR_TIMEOUT = Duration.ofSeconds(5);
@@ -103,7 +103,7 @@ final class MinimumHold {
         return Duration.ofNanos(Math.max(0, endNs - System.nanoTime()));
     }
 
-    private void releaseAtEnd(Ticket ticket) {
+    void releaseAtEnd(Ticket ticket) {
         try {
             String reference = ticket.handOver();
             runAfter(left(), () -> release(reference));

@@ -67,9 +67,11 @@ public record TicketingProperties(
      */
     public ClientBuilder builder() {
         ClientBuilder builder = TicketingClient.builder();
-        // Spring has bound this variable already, and may have resolved or overridden it.
-        builder.environment(variable ->
-                variable.equals("TICKETING_KEY_PREFIX") ? null : System.getenv(variable));
+        if (keyPrefix != null) {
+            // Spring has bound this variable already, and may have resolved or overridden it.
+            builder.environment(variable ->
+                    variable.equals("TICKETING_KEY_PREFIX") ? null : System.getenv(variable));
+        }
         text("url", url).ifPresent(builder::url);
         ownSecret().ifPresent(builder::secret);
         text("name", name).ifPresent(builder::name);

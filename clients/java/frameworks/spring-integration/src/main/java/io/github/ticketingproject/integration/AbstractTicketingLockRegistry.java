@@ -6,6 +6,7 @@ import io.github.ticketingproject.TicketingClient;
 import io.github.ticketingproject.support.Adapter;
 import io.github.ticketingproject.support.Uses;
 import io.github.ticketingproject.support.Uses.Use;
+import io.github.ticketingproject.testing.FakeClient;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.HashMap;
@@ -36,6 +37,8 @@ public abstract class AbstractTicketingLockRegistry<L extends BasicTicketingLock
         }
     }
 
+    private static final String DEFAULT_ROLE = "leader";
+
     final TicketingClient client;
     final Uses uses = new Uses();
 
@@ -50,7 +53,7 @@ public abstract class AbstractTicketingLockRegistry<L extends BasicTicketingLock
     private final Map<String, L> locks = new ConcurrentReferenceHashMap<>();
 
     private final AcquireOptions renewed;
-    private final AtomicBoolean isUsed = new AtomicBoolean();
+    private final AtomicBoolean hasWarned = new AtomicBoolean();
     private volatile boolean renewsAll;
 
     AbstractTicketingLockRegistry(TicketingClient client, AcquireOptions options) {
@@ -63,15 +66,26 @@ public abstract class AbstractTicketingLockRegistry<L extends BasicTicketingLock
     L lockFor(Object lockKey) {
         // The text of another object may differ between processes, which would lock nothing.
         Assert.isInstanceOf(String.class, lockKey, "the lock key must be a string");
-        if (isUsed.compareAndSet(false, true) && !client.hasKeyPrefix()) {
-            warnOfSharedKeys((String) lockKey);
+        if (!client.hasKeyPrefix() && !(client instanceof FakeClient)) {
+            checkSharedKey((String) lockKey);
         }
         L lock = locks.computeIfAbsent((String) lockKey, this::create);
         lock.usedNs = System.nanoTime();
         return lock;
     }
 
-    private static void warnOfSharedKeys(String name) {
+    private void checkSharedKey(String name) {
+        if (name.equals(DEFAULT_ROLE)) {
+            throw new IllegalStateException(
+                    "the lock registry has no key prefix, so all applications with the default role"
+                            + " \"leader\" would have one leader between them. Set"
+                            + " ticketing.key-prefix or the client's keyPrefix, or give the candidate"
+                            + " a role of its own. Stop every instance first, because the old and"
+                            + " the new key would each have a leader");
+        }
+        if (hasWarned.getAndSet(true)) {
+            return;
+        }
         String text =
                 "the lock registry has no key prefix, so other applications on the same server"
                         + " share its locks and leader roles, such as \""

@@ -82,6 +82,25 @@ public final class Acquiring {
      * @throws InterruptedException if the thread is interrupted
      */
     public Optional<Ticket> take(String name, AcquireOptions options) throws InterruptedException {
+        return take(name, options, true);
+    }
+
+    /**
+     * Tries a lock as {@link #take} does, but accepts a refusal even if the holder has left since.
+     * That holder may have done the same work.
+     *
+     * @param name the lock's name
+     * @param options the lease
+     * @return the ticket, or empty if someone else had the lock
+     * @throws InterruptedException if the thread is interrupted
+     */
+    public Optional<Ticket> tryOnce(String name, AcquireOptions options)
+            throws InterruptedException {
+        return take(name, options.withWaitTimeout(Duration.ZERO), false);
+    }
+
+    private Optional<Ticket> take(String name, AcquireOptions options, boolean triesAgain)
+            throws InterruptedException {
         String key = name;
         CompletableFuture<Ticket> granted;
         try {
@@ -91,7 +110,8 @@ public final class Acquiring {
             granted = client.acquireAsync(key, options);
         }
         Optional<Ticket> ticket = awaitGrant(granted);
-        if (ticket.isPresent() || isTaken(key)) {
+        // The inspection comes first, because it throws if grants are paused.
+        if (ticket.isPresent() || isTaken(key) || !triesAgain) {
             return ticket;
         }
         // The holder has just left, or the wait ended during an outage or a pause that is over.
