@@ -138,17 +138,17 @@ func TestErrorsAboutURLsHideThePassword(t *testing.T) {
 }
 
 func TestLabelsAreSanitisedAndTruncated(t *testing.T) {
-	const tail = ";go/" + Version
-	room := wire.LabelBytesMax - len(tail)
+	room := wire.LabelBytesMax - len(";go/"+Version)
 	n := strings.Repeat("n", room-1)
 	for name, want := range map[string]string{
 		"my höst:1":               "my höst:1",
 		"a\t\x7f\u0085\xff\uFFFD": "a____\uFFFD",
-		n + "nnn":                 n + "n",
-		n + "請n":                  n,
+		n + "n":                   n + "n",
+		n + "nn":                  n[2:] + "…",
+		n[3:] + "請nn":             n[3:] + "…",
 	} {
-		if got := makeLabel(name); got != want+tail {
-			t.Errorf("makeLabel(%q) = %q, want %q", name, got, want+tail)
+		if got, isCut := fitName(name); got != want || isCut != strings.HasSuffix(want, "…") {
+			t.Errorf("fitName(%q) = %q, %t, want %q", name, got, isCut, want)
 		}
 	}
 	must(t, checkLabel("ä b"))

@@ -1,7 +1,9 @@
 package ticketing
 
 import (
+	"runtime"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -51,7 +53,7 @@ func (r *rig) expectLossText(err error, ending string) {
 // expectLoss checks the ticket's error and the log line.
 func (r *rig) expectLoss(t *heldTicket, ending string) {
 	r.t.Helper()
-	r.expectLossText(t.errorAt(r.now), ending)
+	r.expectLossText(t.errorAt(r.core, r.now), ending)
 	if !slices.Contains(r.logs, lostTicket+ending) {
 		r.t.Fatalf("the log lacks %q: %q", lostTicket+ending, r.logs)
 	}
@@ -152,7 +154,7 @@ func TestAnExpiryHasItsCauseBeforeTheCoreNotices(t *testing.T) {
 	r := quietRig(t)
 	ticket := r.holdRenewed(6000)
 	r.now += 7 * nsPerS
-	r.expectLossText(ticket.errorAt(r.now), "(expired): "+ranLate("5.0"))
+	r.expectLossText(ticket.errorAt(r.core, r.now), "(expired): "+ranLate("5.0"))
 	r.block(time.Second)
 	r.pass(time.Second) // The text no longer changes.
 	r.expectLoss(ticket, "(expired): "+ranLate("6.0"))
@@ -178,5 +180,33 @@ func TestACollectionIsBlamedOnlyIfItStoppedTheRenewal(t *testing.T) {
 		r.core.tickets.onUnreachable(ticket, r.now)
 		r.pass(6 * time.Second)
 		r.expectLoss(ticket, "(expired): "+cause)
+	}
+}
+
+func TestAnExpiryNamesTheGoroutinesThatDelayReplies(t *testing.T) {
+	r := quietRig(t)
+	r.core.settings.backlog = func() int { return 300 }
+	ticket := r.holdRenewed(6000)
+	r.pass(6 * time.Second)
+	r.expectLoss(ticket, "(expired): "+notConfirmed+"; 300 goroutines were waiting for each processor,"+
+		" and the client reads replies only after them, so limit how many compute at once")
+}
+
+func TestAClientCountsTheGoroutinesThatWaitForAProcessor(t *testing.T) {
+	client, err := NewClient("ticketing://unused")
+	must(t, err)
+	defer client.Close()
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var isDone atomic.Bool
+	defer isDone.Store(true)
+	for range backlogMin {
+		go func() {
+			for !isDone.Load() {
+				runtime.Gosched()
+			}
+		}()
+	}
+	if client.driver.core.backlogHint() == "" {
+		t.Errorf("got a backlog of %d, want at least %d", goroutineBacklog(), backlogMin)
 	}
 }

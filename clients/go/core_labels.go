@@ -1,29 +1,31 @@
 package ticketing
 
 import (
+	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/ticketing-project/ticketing/clients/go/internal/wire"
 )
 
-// makeLabel builds a client's label from its name (sanitised and truncated to fit), the language
-// and the library version.
-func makeLabel(name string) string {
-	const tail = ";go/" + Version
-	const room = wire.LabelBytesMax - len(tail)
-	var text []byte
+const (
+	labelTail    = ";go/" + Version
+	nameBytesMax = wire.LabelBytesMax - len(labelTail)
+)
+
+// fitName returns a name as it appears in the label: sanitised and, if it is too long, cut.
+func fitName(name string) (text string, isCut bool) {
 	for rest := name; rest != ""; {
 		r, size := utf8.DecodeRuneInString(rest)
 		if unicode.IsControl(r) || r == utf8.RuneError && size == 1 {
 			r = '_'
 		}
-		if len(text)+utf8.RuneLen(r) > room {
-			break
+		text, rest = text+string(r), rest[size:]
+		if len(text) > nameBytesMax {
+			return strings.ToValidUTF8(text[:nameBytesMax-len("…")], "") + "…", true
 		}
-		text, rest = utf8.AppendRune(text, r), rest[size:]
 	}
-	return string(text) + tail
+	return text, false
 }
 
 // checkLabel validates the value of the test-only Label option.

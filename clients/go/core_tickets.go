@@ -93,12 +93,12 @@ func lostErrorWithCause(t *heldTicket, expiryCause string) *Error {
 
 // errorAt returns the ticket's loss, or nil. It changes nothing, and also reports an expiry that the
 // core has yet to notice.
-func (t *heldTicket) errorAt(nowNs int64) error {
+func (t *heldTicket) errorAt(c *core, nowNs int64) error {
 	switch {
 	case t.state == lost:
 		return lostError(t)
 	case t.state == held && nowNs >= t.expiresNs:
-		return lostErrorWithCause(t, t.explainExpiry(nowNs))
+		return lostErrorWithCause(t, t.explainExpiry(c, nowNs))
 	}
 	return nil
 }
@@ -245,7 +245,7 @@ func (tt *ticketTable) onDeadline(t *heldTicket, nowNs int64) {
 func (tt *ticketTable) markLostIfExpired(t *heldTicket, nowNs int64) bool {
 	if t.state == held && nowNs >= t.expiresNs {
 		tt.expired.add(t)
-		t.expiryCause = t.explainExpiry(nowNs)
+		t.expiryCause = t.explainExpiry(tt.core, nowNs)
 		tt.markLost(t, LostExpired)
 	}
 	return t.state == lost
@@ -293,7 +293,7 @@ func (tt *ticketTable) dropped(token uint64, reason LostReason, nowNs int64) {
 	if t := tt.held[token]; t != nil {
 		t.isGoneOnServer = true
 		if reason == LostLeaseOver && t.state == held {
-			t.expiryCause = t.explainExpiry(nowNs)
+			t.expiryCause = t.explainExpiry(tt.core, nowNs)
 		}
 		tt.markLost(t, reason)
 	} else if t := tt.expired.take(token); t != nil {

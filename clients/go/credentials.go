@@ -128,6 +128,10 @@ func pemFault(content []byte) error {
 	if regexp.MustCompile(`(?m)^[ \t]+-----(BEGIN|END) `).Match(content) {
 		return errors.New("it is indented; remove the white space before each line")
 	}
+	if bytes.Contains(content, []byte("-----BEGIN TRUSTED CERTIFICATE-----")) {
+		return errors.New("it has TRUSTED CERTIFICATE blocks, a format of OpenSSL that Go can't read;" +
+			" convert each with `openssl x509 -in FILE`")
+	}
 	return nil
 }
 

@@ -65,3 +65,18 @@ func TestAPipeIsReadOnlyOnce(t *testing.T) {
 	both := pipe(append(contentOf(t, cert), contentOf(t, key)...))
 	reconnect(t, s.dial(TLSFiles(pipe(contentOf(t, ca.file)), both, "")))
 }
+
+func TestTheErrorForATrustedCertificateNamesTheFormat(t *testing.T) {
+	ca := newAuthority(t)
+	cert, key := ca.sign("client", time.Now().Add(time.Hour))
+	trusted := filepath.Join(t.TempDir(), "trusted.pem")
+	text := strings.ReplaceAll(string(contentOf(t, cert)), " CERTIFICATE-", " TRUSTED CERTIFICATE-")
+	must(t, os.WriteFile(trusted, []byte(text), 0o600))
+	for _, files := range []Option{TLSFiles(trusted, "", ""), TLSFiles(ca.file, trusted, key)} {
+		_, err := NewClient("ticketings://unused", files)
+		expect(t, err, ErrInvalidArgument)
+		if !strings.Contains(err.Error(), trusted+" can't be used: it has TRUSTED CERTIFICATE blocks") {
+			t.Errorf("got error %q", err)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -46,6 +47,7 @@ type driver struct {
 	fakeServer func(c *core, nowNs int64)
 	// letOthersRun returns once the goroutines that have input waiting have had their turn.
 	letOthersRun func()
+	yield        func() // runtime.Gosched, except in tests.
 
 	// outbox holds the results and notifications to be delivered to the program. They are delivered
 	// in order, by one goroutine at a time. That goroutine does not hold mu, and never runs the
@@ -69,6 +71,8 @@ type connection struct {
 	hasReceived bool
 	hello       []byte // What a scout has yet to write.
 	wroteNs     int64  // When the writer last took the core's output.
+	// isUrgent is true if the timer has queued a ping or a renewal for the writer.
+	isUrgent atomic.Bool
 	// caughtUp is the handshake state whose timeout has already waited for input to be read.
 	caughtUp linkState
 }
@@ -77,7 +81,7 @@ func newDriver(settings *coreSettings, t transport, logger *slog.Logger, onEvent
 	d := &driver{
 		transport: t, log: &logQueue{logger: logger}, core: newCore(settings), armedNs: never,
 		lookUps: make(map[string]context.CancelFunc),
-		rearm:   make(chan struct{}, 1), closed: make(chan struct{}), letOthersRun: letOthersRun,
+		rearm:   make(chan struct{}, 1), closed: make(chan struct{}), letOthersRun: letOthersRun, yield: runtime.Gosched,
 		stalls: stallWatch{expectedNs: never}, spareCalls: &sync.Pool{New: func() any { return newCall() }},
 	}
 	if onEvent != nil {
@@ -224,6 +228,9 @@ func (d *driver) runTimer() {
 		d.do(func(c *core, nowNs int64) {
 			d.catchUpBeforeTimeout(nowNs)
 			c.onTime(nowNs)
+			if d.conn != nil && len(c.link.outgoing) > 0 {
+				d.conn.isUrgent.Store(true)
+			}
 			next := c.deadlines.nextNs()
 			d.armedNs = min(next, nowNs+int64(longestSleep))
 			if next == never {
@@ -372,7 +379,11 @@ func (d *driver) write(c *connection) {
 			return
 		case <-c.wake:
 		}
-		runtime.Gosched() // Let runnable callers queue first, so that their requests share one write.
+		// Let runnable callers queue first, so that their requests share one write. In a program with
+		// hundreds of computing goroutines, that takes seconds.
+		if !c.isUrgent.Swap(false) {
+			d.yield()
+		}
 		d.mu.Lock()
 		output = d.appendOutput(output[:0], c)
 		d.mu.Unlock()

@@ -4,6 +4,8 @@ import "time"
 
 // Event is the value passed to the [OnEvent] hook: [Granted], [TimedOut], [Released], [Extended],
 // [Lost], [Connected] or [Disconnected]. All Ticketing clients use the same EventKind names.
+//
+// In JSON and in log/slog, an event also has its Kind, and its token is a string.
 type Event interface {
 	EventKind() string
 }
@@ -11,7 +13,7 @@ type Event interface {
 // Granted reports that an acquire call succeeded. Waited is the time since the call started.
 type Granted struct {
 	Keys   []string
-	Token  uint64
+	Token  uint64 `json:",string"`
 	Waited time.Duration
 }
 
@@ -24,21 +26,21 @@ type TimedOut struct {
 // Released reports that a ticket was released. Held is how long it was held.
 type Released struct {
 	Keys  []string
-	Token uint64
+	Token uint64 `json:",string"`
 	Held  time.Duration
 }
 
 // Extended reports that a ticket's lease was extended. Remaining is the time left on the lease.
 type Extended struct {
 	Keys      []string
-	Token     uint64
+	Token     uint64 `json:",string"`
 	Remaining time.Duration
 }
 
 // Lost reports that a ticket was lost before its holder released it.
 type Lost struct {
 	Keys   []string
-	Token  uint64
+	Token  uint64 `json:",string"`
 	Reason LostReason
 }
 

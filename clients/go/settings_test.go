@@ -198,7 +198,8 @@ func TestAKeyPrefixVariableThatDiffersIsLogged(t *testing.T) {
 	for _, c := range []struct{ variable, prefix, want string }{
 		{"", "a/", ""},
 		{"staging/", "staging/", ""},
-		{"staging/", "", `TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"\"`},
+		{"staging/", "", ""},
+		{"staging/", "a/", `TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"a/\"`},
 		{"a/ ", "a/", "so pass its value as KeyPrefix"},
 	} {
 		t.Setenv("TICKETING_KEY_PREFIX", c.variable)
@@ -209,6 +210,28 @@ func TestAKeyPrefixVariableThatDiffersIsLogged(t *testing.T) {
 		client.Close()
 		if !lines.has(c.want) || lines.has("level=WARN") != (c.want != "") {
 			t.Errorf("%+v: got log %q", c, lines.text.String())
+		}
+	}
+}
+
+// REQ-URL-PREFIXVARIABLE
+func TestALazyClientNeedsAPrefixIfTheVariableIsSet(t *testing.T) {
+	t.Setenv("TICKETING_KEY_PREFIX", "staging/")
+	_, err := NewClient("ticketing://unused")
+	expect(t, err, ErrInvalidArgument)
+}
+
+// REQ-BYTES-CUTNAME
+func TestACutNameIsLoggedUnlessALabelReplacesIt(t *testing.T) {
+	t.Setenv("TICKETING_NAME", strings.Repeat("n", 64))
+	for _, options := range [][]Option{nil, {Label("l")}, {Name("")}} {
+		lines := &safeBuffer{}
+		client, err := NewClient("ticketing://unused", append(options, Logger(lines.logger()))...)
+		must(t, err)
+		client.driver.log.drain(patience)
+		client.Close()
+		if lines.has("is too long") != (options == nil) {
+			t.Errorf("with %d options: got log %q", len(options), lines.String())
 		}
 	}
 }

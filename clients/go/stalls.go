@@ -1,5 +1,10 @@
 package ticketing
 
+import (
+	"runtime"
+	"runtime/metrics"
+)
+
 const (
 	// stallNs is how late the timer goroutine must be to show that the client could not run.
 	stallNs = 100 * nsPerMs
@@ -28,4 +33,11 @@ func (w *stallWatch) take(nowNs int64) (lostNs int64) {
 		lostNs += graceNs
 	}
 	return lostNs
+}
+
+// goroutineBacklog returns how many goroutines are waiting for each processor.
+func goroutineBacklog() int {
+	samples := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	metrics.Read(samples)
+	return int(samples[0].Value.Uint64()) / runtime.GOMAXPROCS(0)
 }
