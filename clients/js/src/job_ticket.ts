@@ -6,7 +6,7 @@ import { visible } from "./core/arguments.js";
 import type { LostReason } from "./errors.js";
 import type { Key } from "./events.js";
 import type { SignalOptions, TicketLike } from "./interfaces.js";
-import { summaryOf } from "./ticket.js";
+import { NO_CLONE, summaryOf } from "./ticket.js";
 
 /** A longer timer would fire at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -16,6 +16,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
  * postpones that. The signal then aborts, but the key stays held.
  */
 export class JobTicket implements TicketLike {
+  protected readonly noClone = NO_CLONE;
   readonly #ticket: TicketLike;
   readonly #onOverdue: (reason: Error) => void;
   readonly #stop = new AbortController();

@@ -36,7 +36,7 @@ import type {
   TryOptions,
 } from "./interfaces.js";
 import { checkNames, VERSION } from "./options.js";
-import { SIGNAL_ONLY, signalOf, summaryOf } from "./ticket.js";
+import { NO_CLONE, SIGNAL_ONLY, signalOf, summaryOf } from "./ticket.js";
 import {
   CLIENT_LEASE_MS_DEFAULT,
   HOLDER_LIMIT_SHARED,
@@ -65,6 +65,7 @@ const handedOver = new WeakSet<FakeTicket>();
  * It is held until you release it, hand it over or call `lose`. Its lease never runs out.
  */
 export class FakeTicket implements TicketLike {
+  protected readonly noClone = NO_CLONE;
   readonly #loss = new AbortController();
   readonly #reference: string;
   #isHeld = true;

@@ -108,8 +108,9 @@ test("REQ-BYTES-LABEL: a label sanitises and truncates the name, and keeps its s
   for (const [name, text] of [
     ["a b\té😀", "a b_é😀"],
     ["\x7f\x85\ud800\ufffd", "___\ufffd"],
-    [`${x}xxx`, `${x}x`],
-    [`${x}請x`, x],
+    [`${x}x`, `${x}x`],
+    [`${x}xx`, `${x.slice(2)}…`],
+    [`${x.slice(3)}請xx`, `${x.slice(3)}…`],
   ]) {
     assert.equal(`${Buffer.from(makeLabel(name, "0.1.0"))}`, text + tail);
   }

@@ -40,3 +40,11 @@ test("a block with a stall ends under fake timers that were installed before the
     process.exit();`;
   assert.equal(await run(server.url, source, { prelude, flags: ["--no-warnings"] }), "ended\n");
 });
+
+test("close gives up on a held ticket under fake timers that were installed before the import", async () => {
+  const prelude = `(await import("node:test")).mock.timers.enable();`;
+  const source = `await client.acquire("unreleased");
+    await client.close();
+    console.log("closed");`;
+  assert.equal(await run(server.url, source, { prelude, flags: ["--no-warnings"] }), "closed\n");
+});

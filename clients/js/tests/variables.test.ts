@@ -1,4 +1,4 @@
-/** Tests what the client says about TICKETING_URL and TICKETING_KEY_PREFIX. No test connects. */
+/** Tests what the client says about its environment variables. No test connects. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -58,12 +58,22 @@ test("REQ-URL-PREFIXVARIABLE: a client warns if the variable differs from its pr
     await createClient({ keyPrefix, logger }).close();
     return warnings;
   }
-  assert.deepEqual(await warningsOf("staging/"), [
-    "TICKETING_KEY_PREFIX is 'staging/', but this client's key prefix is '';" +
+  await assert.rejects(warningsOf("staging/"), /InvalidArgumentError.* is 'staging\/', but/);
+  assert.deepEqual(await warningsOf("staging/", ""), []);
+  assert.deepEqual(await warningsOf("staging/", "a/"), [
+    "TICKETING_KEY_PREFIX is 'staging/', but this client's key prefix is 'a/';" +
       " the client doesn't read that variable, so pass its value as keyPrefix",
   ]);
   assert.match(`${await warningsOf("é/ ", "é/")}`, /is 'é\/ ', but .* is 'é\/';/);
   assert.deepEqual(await warningsOf("", "a/"), []);
   assert.deepEqual(await warningsOf("é/", "é/"), []);
   assert.deepEqual(await warningsOf("é/", Buffer.from("é/")), []);
+});
+
+test("REQ-BYTES-CUTNAME: a client warns of a cut name, unless a label replaces it", async () => {
+  using _ = variables({ TICKETING_NAME: "n".repeat(64) });
+  const warnings: string[] = [];
+  const logger = { ...QUIET, warn: (text: string) => warnings.push(text) };
+  for (const label of [undefined, "l"]) await createClient({ label, logger }).close();
+  assert.match(`${warnings}`, /^the name 'n{64}' is too long, .* 'n+…'; use at most \d+ bytes$/);
 });

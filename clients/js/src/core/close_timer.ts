@@ -3,7 +3,7 @@
 import { CLIENT_CLOSE_TIMEOUT_MS } from "../wire/constants_gen.js";
 
 const TOTAL_MS = 5 * CLIENT_CLOSE_TIMEOUT_MS;
-const TICK_MS = 50;
+export const TICK_MS = 50;
 const LONG_STALL_MS = 500;
 /** A program that always blocks needs this many turns to reconnect and send its releases. */
 const LONG_STALLS_MAX = 4;

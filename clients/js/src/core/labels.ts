@@ -5,16 +5,29 @@ import { LABEL_BYTES_MAX, LABEL_BYTES_MIN } from "../wire/constants_gen.js";
 import { isLabelText } from "../wire/holders.js";
 import { shown } from "./arguments.js";
 
-/** Builds the label from the client's name (sanitised and truncated), language and version. */
-export function makeLabel(name: string, version: string): Uint8Array {
+function tailOf(version: string): string {
+  return `;javascript/${version}`;
+}
+
+/** Returns a name as it appears in the label: sanitised, and cut if it has over `bytesMax` bytes. */
+export function fitName(
+  name: string,
+  version: string,
+): { text: string; isCut: boolean; bytesMax: number } {
   if (typeof name !== "string") {
     throw new InvalidArgumentError(`name must be a string (got ${shown(name)})`);
   }
-  const tail = Buffer.from(`;javascript/${version}`);
-  const room = new Uint8Array(LABEL_BYTES_MAX - tail.length);
-  // encodeInto writes only whole characters.
-  const { written } = new TextEncoder().encodeInto(name.replace(/[\p{Cc}\p{Cs}]/gu, "_"), room);
-  return Buffer.concat([room.subarray(0, written), tail]);
+  const bytesMax = LABEL_BYTES_MAX - tailOf(version).length;
+  const text = name.replace(/[\p{Cc}\p{Cs}]/gu, "_");
+  if (Buffer.byteLength(text) <= bytesMax) return { text, isCut: false, bytesMax };
+  const room = new Uint8Array(bytesMax - Buffer.byteLength("…"));
+  const { read } = new TextEncoder().encodeInto(text, room); // It takes only whole characters.
+  return { text: `${text.slice(0, read)}…`, isCut: true, bytesMax };
+}
+
+/** Builds the label from the client's name, language and version. */
+export function makeLabel(name: string, version: string): Uint8Array {
+  return Buffer.from(fitName(name, version).text + tailOf(version));
 }
 
 /** Validates a custom client label. Custom labels are intended for tests. */
