@@ -106,7 +106,7 @@ def test_rails_writes_a_ticket_and_a_client_as_json(variables: dict[str, str]) -
     code = 'Lock.client.acquire("k") { |ticket| puts [ticket, Lock.client].to_json }'
     with ServerProcess() as server:
         finished = call(code, {**variables, "SCENARIO": "none", "TICKETING_URL": server.url})
-    ticket = r'\{"key":"k","keys":\["k"\],"token":\d+,"lease":30.0,"lost":false\}'
+    ticket = r'\{"key":"k","keys":\["k"\],"token":"\d+","lease":30.0,"lost":false\}'
     assert re.search(rf'\[{ticket},\{{"closed":false\}}\]', finished.stdout), finished.stderr[:2000]
 
 

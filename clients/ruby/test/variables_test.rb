@@ -4,7 +4,7 @@ require_relative 'rig'
 require 'stringio'
 
 module Ticketing
-  # Tests what the client says about TICKETING_URL and TICKETING_KEY_PREFIX. No test connects.
+  # Tests what the client says about its environment variables. No test connects.
   class VariablesTest < Minitest::Test
     include Connecting
     include Rig
@@ -65,12 +65,22 @@ module Ticketing
 
     # REQ-URL-PREFIXVARIABLE
     def test_a_client_warns_if_the_variable_differs_from_its_prefix
-      expected = 'TICKETING_KEY_PREFIX is "staging/", but this client\'s key prefix is ""; ' \
+      expected = 'TICKETING_KEY_PREFIX is "staging/", but this client\'s key prefix is "a/"; ' \
                  "the client doesn't read that variable, so pass its value as key_prefix:"
-      assert_equal [expected], warnings_of('staging/')
+      assert_equal [expected], warnings_of('staging/', key_prefix: 'a/')
+      assert_raises(InvalidArgumentError) { warnings_of('staging/') }
+      assert_empty warnings_of('staging/', key_prefix: '')
       assert_equal 1, warnings_of('a/ ', key_prefix: 'a/').size
       assert_empty warnings_of('', key_prefix: 'a/')
       assert_empty warnings_of('é/', key_prefix: 'é/')
+    end
+
+    # REQ-BYTES-CUTNAME
+    def test_a_client_warns_of_a_cut_name_unless_a_label_replaces_it
+      with_variables('TICKETING_NAME' => 'é' * 32) do
+        assert_match(/\Athe name 'é{32}' is too long, .* 'é+…'; use at most \d+ bytes\z/, warnings_of('').join)
+        assert_empty warnings_of('', label: 'l')
+      end
     end
   end
 end

@@ -101,7 +101,8 @@ module Ticketing
     def test_labels_keep_unicode_and_replace_control_characters
       tail = ";ruby/#{VERSION}"
       { "müller café\n\u0085\xff😀" => 'müller café___😀', 'é'.b => 'é', 'é'.encode('ISO-8859-1') => 'é',
-        "a#{'請' * 30}" => "a#{'請' * ((63 - tail.size) / 3)}" }.each do |name, shown|
+        "a#{'請' * 30}" => "a#{'請' * ((60 - tail.size) / 3)}…",
+        'n' * (64 - tail.size) => 'n' * (64 - tail.size) }.each do |name, shown|
         assert_equal "#{shown}#{tail}".b, Label.from_name(name)
       end
       ['', "a\tb", "\u009f", "\xff".b, 'é' * 33, :label].each do |label|

@@ -11,9 +11,11 @@ module Ticketing
   #   @return [Integer] the number of requests that wait for the key
   # @!attribute [r] paused_for
   #   @return [Float] for how many more seconds the server grants nothing after a restart or restore
-  Inspection = Struct.new(:holders, :holder_count, :waiter_count, :paused_for, keyword_init: true)
+  Inspection = Struct.new(:holders, :holder_count, :waiter_count, :paused_for, keyword_init: true) do
+    include Summary::Fields
+  end
 
-  # One holder of a key.
+  # One holder of a key. In `to_h` and in JSON, its token is a string.
   #
   # @!attribute [r] token
   #   @return [Integer] the fencing token of the holder's ticket
@@ -26,6 +28,8 @@ module Ticketing
   #   @return [String] the label of the holder's client, usually `name;language/version`. It is empty
   #     while that client is disconnected
   Holder = Struct.new(:token, :limit, :remaining, :label, keyword_init: true) do
+    include Summary::Fields
+
     # @return [Boolean] whether the holder is a reader
     def shared?
       limit.nil?

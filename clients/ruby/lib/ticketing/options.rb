@@ -12,7 +12,7 @@ module Ticketing
     attr_reader :logger, :lazy, :on_event, :transport, :secret_file
 
     # See {Ticketing.connect} for the options.
-    def initialize(url, secret: nil, name: nil, key_prefix: '', lease: nil, wait_timeout: nil, auto_extend: nil,
+    def initialize(url, secret: nil, name: nil, key_prefix: nil, lease: nil, wait_timeout: nil, auto_extend: nil,
                    tls: nil, fingerprint: nil, connect_for: 0, reply_timeout: CLIENT_REPLY_TIMEOUT_MS / 1000,
                    release_on_close: nil, on_event: nil, logger: nil, client_id: nil, seed: nil, label: nil,
                    lazy: false)
@@ -29,7 +29,7 @@ module Ticketing
       @settings = {
         endpoints: @endpoints, default_address: !url, secret: @secret, secret_source: secret_source(secret),
         fingerprint: checked_fingerprint(fingerprint),
-        key_prefix: Arguments.key_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
+        key_prefix: checked_prefix(key_prefix), defaults: Options.acquire(lease, wait_timeout, auto_extend),
         connect_for_ns: connect_for_ns(connect_for),
         reply_timeout_ns: timeout_ns(reply_timeout) { Arguments.positive_ms('reply_timeout', reply_timeout) },
         release_on_close: Arguments.optional_flag('release_on_close', release_on_close), observed: !on_event.nil?
@@ -57,14 +57,9 @@ module Ticketing
       @settings[:release_on_close] != false
     end
 
-    # Returns a warning if TICKETING_KEY_PREFIX is set, but differs from the client's prefix.
-    def prefix_warning
-      expected = ENV.fetch('TICKETING_KEY_PREFIX', '').b
-      return if expected.empty? || expected == key_prefix
-
-      set, own = [expected, key_prefix].map { |prefix| prefix.dup.force_encoding(Encoding::UTF_8).dump }
-      "TICKETING_KEY_PREFIX is #{set}, but this client's key prefix is #{own}; the client doesn't read that " \
-        'variable, so pass its value as key_prefix:'
+    # Returns the warnings that a new client logs.
+    def warnings
+      [prefix_warning, (Label.cut_warning(@name) if @name && !@label)].compact
     end
 
     # Builds the core's settings. A core that succeeds another, as in a forked child, gets a new identity.
@@ -76,6 +71,30 @@ module Ticketing
     end
 
     private
+
+    # Refuses to ignore TICKETING_KEY_PREFIX, because a program that reads it locks other keys.
+    def checked_prefix(prefix)
+      return Arguments.key_prefix(prefix) unless prefix.nil?
+      return ''.b if prefix_variable.empty?
+
+      raise InvalidArgumentError, "TICKETING_KEY_PREFIX is #{dumped(prefix_variable)}, but the client doesn't read that " \
+                                  "variable; pass its value as key_prefix:, or key_prefix: '' to use none"
+    end
+
+    def prefix_warning
+      return if prefix_variable.empty? || key_prefix.empty? || prefix_variable == key_prefix
+
+      "TICKETING_KEY_PREFIX is #{dumped(prefix_variable)}, but this client's key prefix is #{dumped(key_prefix)}; " \
+        "the client doesn't read that variable, so pass its value as key_prefix:"
+    end
+
+    def prefix_variable
+      ENV.fetch('TICKETING_KEY_PREFIX', '').b
+    end
+
+    def dumped(prefix)
+      prefix.dup.force_encoding(Encoding::UTF_8).dump
+    end
 
     # The block returns the milliseconds of a timeout that has a limit.
     def timeout_ns(seconds)

@@ -128,6 +128,8 @@ module Ticketing
 
     # Behaves like a {Ticket}. It is held until it is released or handed over, or until {#lose} is called.
     class FakeTicket
+      include Summary::Json
+
       # These attributes behave like their counterparts in {Ticket}.
       attr_reader :keys, :token, :lease, :lost_reason
       # @private

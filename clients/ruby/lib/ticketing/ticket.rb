@@ -11,6 +11,7 @@ module Ticketing
   # server was reachable), or if an operator or another client releases it. A paused process can't
   # detect the loss in time; use the fencing {#token} to guard against this.
   class Ticket
+    include Summary::Json
     include Summary::Yaml
 
     # A finaliser that notifies the client when a Ticket is garbage-collected. It must not hold a
@@ -155,10 +156,10 @@ module Ticketing
       "#<#{self.class} #{Arguments.quoted(keys)} token=#{token} #{lost? ? :lost : @held.state}>"
     end
 
-    # Returns a summary for logging, which Rails uses for `to_json`.
+    # Returns a summary for logging, which `to_json` writes.
     #
-    # @return [Hash{String => Object}] `key`, `keys`, `token`, `lease` and `lost`. A key that isn't
-    #   text is written in hexadecimal
+    # @return [Hash{String => Object}] `key`, `keys`, `token` (a string), `lease` and `lost`. A key that
+    #   isn't text is written in hexadecimal
     def as_json(_options = nil)
       Summary.of_ticket(self)
     end

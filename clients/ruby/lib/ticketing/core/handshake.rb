@@ -13,14 +13,20 @@ module Ticketing
     class Identity
       def initialize(settings)
         @client_id = settings.client_id
-        @random = settings.random_id
+        @random = @needs_new_id = settings.random_id
         @hellos = 0
+      end
+
+      # Lets the next greeting change a random id again.
+      def renew
+        @needs_new_id = @random
       end
 
       # Returns the client id and the connection number of the hello that answers this greeting.
       def for_hello(greeting)
         # Copies from one snapshot have the same random numbers, but get different nonces.
-        @client_id ^= greeting.byteslice(-8, 8).unpack1('Q>') if @random && @hellos.zero?
+        @client_id ^= greeting.byteslice(-8, 8).unpack1('Q>') if @needs_new_id
+        @needs_new_id = false
         [@client_id, @hellos += 1]
       end
     end

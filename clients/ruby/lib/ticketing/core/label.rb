@@ -12,11 +12,27 @@ module Ticketing
     # Builds a label from the client's name (sanitised and cut to fit), the language and the
     # library's version.
     def self.from_name(name)
+      (fitted(sanitised(name)) + TAIL).b
+    end
+
+    # Returns a warning if the name doesn't fit into the label.
+    def self.cut_warning(name)
+      text = sanitised(name)
+      return if text.bytesize <= ROOM
+
+      "the name '#{text}' is too long, so others see it as '#{fitted(text)}'; use at most #{ROOM} bytes"
+    end
+
+    def self.sanitised(name)
       # In the C locale, which many containers have, Ruby doesn't know that a variable holds UTF-8.
       name = name.dup.force_encoding(Encoding::UTF_8) if [Encoding::BINARY, Encoding::US_ASCII].include?(name.encoding)
-      text = name.encode(Encoding::UTF_8, invalid: :replace, undef: :replace, replace: '_').gsub(/\p{Cc}/, '_')
-      (text.byteslice(0, ROOM).scrub('') + TAIL).b
+      name.encode(Encoding::UTF_8, invalid: :replace, undef: :replace, replace: '_').gsub(/\p{Cc}/, '_')
     end
+
+    def self.fitted(text)
+      text.bytesize <= ROOM ? text : "#{text.byteslice(0, ROOM - '…'.bytesize).scrub('')}…"
+    end
+    private_class_method :sanitised, :fitted
 
     # Validates the `label` option, which is meant for tests.
     def self.explicit(text)

@@ -450,7 +450,7 @@ module Ticketing
     def read_error(reply, now_ns)
       Wire::Checks.error_code(reply.code)
       text = Core.describe_error(reply.code, reply.tail)
-      return close_with_error(@handshake.refusal(reply.code, text), now_ns) unless ready?
+      return on_refusal(reply.code, text, now_ns) unless ready?
       return reply unless reply.id.zero?
       return not_serving(text, now_ns) if reply.code == ERROR_NOT_SERVING
 
@@ -458,6 +458,13 @@ module Ticketing
       raise Wire::Malformed, "#{name} without a request" unless closes
 
       Refused.new(reply.code, text)
+    end
+
+    def on_refusal(code, text, now_ns)
+      # This hello has the client's highest number, so only a copy of the process can outrank it.
+      # Another try with the same id would be granted that copy's tickets (REQ-BYTES-NEWID).
+      @identity.renew if code == ERROR_TAKEN_OVER && @core.tickets.empty?
+      close_with_error(@handshake.refusal(code, text), now_ns)
     end
 
     def on_redirect(leader, now_ns)

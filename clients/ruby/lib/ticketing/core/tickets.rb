@@ -112,6 +112,10 @@ module Ticketing
       @held.key?(token)
     end
 
+    def empty?
+      @held.empty?
+    end
+
     # Returns the tickets that are held or being confirmed, in ascending token order.
     def in_order
       @held.values.sort_by(&:token)
