@@ -348,10 +348,13 @@ fn a_standard_error_that_is_closed_or_full_does_no_harm() {
 
 /// REQ-URL-PREFIXVARIABLE
 #[test]
-fn a_key_prefix_variable_that_differs_is_reported() {
+fn a_key_prefix_variable_needs_a_prefix_and_is_reported_if_it_differs() {
     let program = |url: &str| {
         let builder = Client::builder().url(url).key_prefix("a/");
         builder.connect_lazy_blocking().unwrap().close();
+        let is_set = !std::env::var("TICKETING_KEY_PREFIX").unwrap().is_empty();
+        let unprefixed = Client::builder().url(url).connect_lazy_blocking();
+        assert_eq!(unprefixed.is_err(), is_set);
     };
     if is_child(program) {
         return;

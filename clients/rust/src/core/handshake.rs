@@ -10,9 +10,9 @@ use super::urls::{Endpoint, parse_address};
 use super::{ProtocolError, Settings};
 use crate::errors::{Error, Kind};
 use crate::wire::constants_gen::{
-    CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, FINGERPRINT_BYTES,
-    GREETING_BYTES, PROTOCOL_VERSION, REPLY_ERROR, REPLY_LEADER, REPLY_PING, REPLY_WELCOME,
-    ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN, error,
+    CLIENT_HANDSHAKE_TIMEOUT_MS, ERROR_AUTH_FAILED, ERROR_NOT_SERVING, ERROR_TAKEN_OVER,
+    FINGERPRINT_BYTES, GREETING_BYTES, PROTOCOL_VERSION, REPLY_ERROR, REPLY_LEADER, REPLY_PING,
+    REPLY_WELCOME, ROLE_FOLLOWER, ROLE_LEADER, ROLE_STANDALONE, ROLE_UNKNOWN, error,
 };
 use crate::wire::handshake::{Greeting, Hello, Welcome, client_nonce};
 use crate::wire::replies::{Reply, check_error_code, check_welcome, frame_size};
@@ -32,22 +32,22 @@ pub(super) struct Welcomed {
 /// What all of a client's hellos share, including its scouts'.
 #[derive(Default)]
 pub(super) struct Identity {
-    /// The first hello fixes this id.
-    client_id: u64,
+    /// What greetings have changed in a random id.
+    id_mask: u64,
+    /// Whether the next greeting leaves the id as it is.
+    is_id_settled: bool,
     pub(super) hellos: u32,
 }
 
 impl Identity {
     /// Counts the hello that answers this greeting.
     fn count_hello(&mut self, settings: &Settings, greeting: &[u8]) {
-        if self.hellos == 0 {
-            self.client_id = settings.client_id;
-            if settings.has_random_id {
-                // Copies from one snapshot have the same random numbers, but get different nonces.
-                let end = greeting.last_chunk().expect("a complete greeting");
-                self.client_id ^= u64::from_be_bytes(*end);
-            }
+        if settings.has_random_id && !self.is_id_settled {
+            // Copies from one snapshot have the same random numbers, but get different nonces.
+            let end = greeting.last_chunk().expect("a complete greeting");
+            self.id_mask ^= u64::from_be_bytes(*end);
         }
+        self.is_id_settled = true;
         self.hellos += 1;
     }
 }
@@ -107,7 +107,7 @@ impl Handshake {
         self.secret = secret;
         let hello = Hello {
             version: PROTOCOL_VERSION,
-            client_id: identity.client_id,
+            client_id: settings.client_id ^ identity.id_mask,
             connection: identity.hellos,
             client_nonce: &self.nonce,
             label: settings.label.as_bytes(),
@@ -284,6 +284,11 @@ impl LinkContext<'_> {
             } else {
                 Err(ProtocolError::new(format!("{name} without a request")))
             };
+        }
+        // This hello has the client's highest number, so only a copy of the process can outrank it.
+        // Another try with the same id would be granted that copy's tickets.
+        if reply.code == ERROR_TAKEN_OVER && !self.holds_tickets {
+            self.link.identity.is_id_settled = false;
         }
         let kind = match kind {
             "auth" => Kind::Auth,

@@ -5,17 +5,27 @@ use crate::wire::constants_gen::{LABEL_BYTES_MAX, LABEL_BYTES_MIN};
 use crate::wire::label_text;
 
 const TAIL: &str = concat!(";rust/", env!("CARGO_PKG_VERSION"));
+const NAME_BYTES_MAX: usize = LABEL_BYTES_MAX - TAIL.len();
 
-/// Builds a label from a name, sanitised and truncated to fit, and the language and version.
+/// Builds a label from a name, sanitised and cut to fit, and the language and version.
 pub(crate) fn make_label(name: &str) -> String {
-    let mut label = String::new();
-    for character in name.chars().map(|c| if c.is_control() { '_' } else { c }) {
-        if label.len() + character.len_utf8() + TAIL.len() > LABEL_BYTES_MAX {
-            break;
-        }
-        label.push(character);
-    }
-    label + TAIL
+    let name = name.replace(char::is_control, "_");
+    cut(&name).unwrap_or(name) + TAIL
+}
+
+/// Returns a warning if [`make_label`] cuts the name.
+pub(crate) fn cut_name_warning(name: &str) -> Option<String> {
+    let name = name.replace(char::is_control, "_");
+    Some(format!(
+        "the name \"{name}\" is too long, so others see it as \"{}\"; use at most {NAME_BYTES_MAX} bytes",
+        cut(&name)?
+    ))
+}
+
+/// Returns the start of a name and an ellipsis, or `None` if the whole name fits.
+fn cut(name: &str) -> Option<String> {
+    let end = name.floor_char_boundary(NAME_BYTES_MAX - '…'.len_utf8());
+    (name.len() > NAME_BYTES_MAX).then(|| format!("{}…", &name[..end]))
 }
 
 /// Validates a label that the program gave in full.

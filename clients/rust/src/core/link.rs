@@ -205,13 +205,14 @@ impl Link {
     }
 }
 
-/// A view of the link and the core state that it needs. This excludes requests and tickets, so
+/// A view of the link and the core state that it needs. It can't change requests or tickets, so
 /// anything that affects them is returned to the core as [`LinkEvent`].
 pub(super) struct LinkContext<'a> {
     pub(super) link: &'a mut Link,
     pub(super) settings: &'a Settings,
     pub(super) deadlines: &'a mut Deadlines,
     pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) holds_tickets: bool,
 }
 
 impl LinkContext<'_> {

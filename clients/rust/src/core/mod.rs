@@ -275,6 +275,7 @@ impl Core {
             settings,
             deadlines,
             effects,
+            held,
             ..
         } = self;
         LinkContext {
@@ -282,6 +283,7 @@ impl Core {
             settings,
             deadlines,
             effects,
+            holds_tickets: !held.is_empty(),
         }
     }
 

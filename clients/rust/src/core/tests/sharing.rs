@@ -1,7 +1,7 @@
 //! Tests for limits, `inspect` and labels.
 
 use super::*;
-use crate::core::labels::{check_label, decode_name};
+use crate::core::labels::{check_label, cut_name_warning, decode_name};
 use crate::wire::constants_gen::{ERROR_FORBIDDEN, ERROR_UPGRADE_PENDING, HOLDER_LIMIT_SHARED};
 use std::time::Duration;
 
@@ -187,7 +187,16 @@ fn a_label_is_sanitised_and_truncated() {
     let tail = concat!(";rust/", env!("CARGO_PKG_VERSION"));
     assert_eq!(make_label("é b\n\u{85}"), format!("é b__{tail}"));
     let room = 64 - tail.len();
-    assert_eq!(make_label(&"請".repeat(70)), "請".repeat(room / 3) + tail);
+    let cut = "請".repeat(room / 3 - 1) + "…";
+    assert_eq!(make_label(&"請".repeat(70)), cut + tail);
+    let longest = "n".repeat(room);
+    assert_eq!(make_label(&longest), format!("{longest}{tail}"));
+    assert_eq!(cut_name_warning(&longest), None);
+    let cut = "n".repeat(room - 3) + "…";
+    let warning = format!(
+        "the name \"{longest}_\" is too long, so others see it as \"{cut}\"; use at most {room} bytes"
+    );
+    assert_eq!(cut_name_warning(&(longest + "\n")), Some(warning));
     assert!(check_label("é b").is_ok());
     for wrong in ["", "a\tb", "\u{7f}", "\u{9f}", &"é".repeat(33)] {
         assert!(check_label(wrong).is_err(), "{wrong:?}");
