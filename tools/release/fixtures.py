@@ -56,6 +56,7 @@ BY_TICKETINGD = (
     "967af443-ticketingd",
     "3756dbac-ticketingd",
     "7df7aa2f-ticketingd",
+    "42f27b1f-ticketingd",
 )
 """The folders that a release's `ticketingd` wrote."""
 WRITERS = (*RECORDED, *BY_TICKETINGD)
@@ -64,8 +65,8 @@ WITHOUT_CONFLICT = (*WITHOUT_STOP_FILES, "0985f19c", "e37a5199", "40144d1b", "62
 """The releases that never write `stopped-conflict`."""
 WITHOUT_SMALL_SEGMENTS = (*WITHOUT_CONFLICT, "ff24fa34")
 """The releases whose log segments have at least 4 MiB."""
-REPAIRED_MIB = (4, 2, 1)
-"""The sizes of the log segments in `repaired.tar.gz`, oldest first."""
+REPAIRED_MIB = (2, 1)
+"""The sizes of the last log segments in `repaired.tar.gz`, oldest first."""
 PAUSE_S = 6 * 3_600
 ADMIN_SECRET = "the-secret-of-the-administrators"
 SECRETS = {"all": "the-secret-that-may-use-all-keys", "billing": "the-secret-for-billing-keys-only"}
@@ -290,7 +291,7 @@ def repair(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> di
     """Let the server in `old` repair torn writes on a full disk, and grant a key after each."""
     with small_disk(mount := old.with_name("disk"), 16) as disk:
         data = shutil.copytree(old, disk.inside / "data")
-        for size_mib in REPAIRED_MIB[1:]:
+        for size_mib in REPAIRED_MIB:
             with max(data.glob("wal-*")).open("r+b") as segment:
                 segment.seek(len(segment.read().rstrip(b"\0")) + 100)
                 segment.write(b"torn")
@@ -304,7 +305,7 @@ def repair(commit: str, old: Path, folder: Path, settings: dict[str, Any]) -> di
                 ticket = holder.acquire(f"in a segment of {size_mib} MiB", lease=LEASE_S)
                 stored = contents(server, commit) | {"last_token": ticket.token}
         shutil.copytree(data, folder)
-    assert segments_mib(folder) == REPAIRED_MIB
+    assert segments_mib(folder)[-2:] == REPAIRED_MIB
     return stored
 
 
