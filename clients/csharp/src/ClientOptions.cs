@@ -44,16 +44,23 @@ namespace Ticketing
         /// <summary>The name that identifies this client in the server logs and in <see
         /// cref="Holder.Name"/>.</summary>
         /// <remarks>Defaults to the <c>TICKETING_NAME</c> environment variable, or <c>host:pid</c> if that is
-        /// unset.</remarks>
+        /// unset. A name that doesn't fit into the label is cut, and ends in an ellipsis. The client warns of that if you
+        /// chose the name.</remarks>
         public string? Name { get; set; }
 
         /// <summary>A prefix added to every key sent to the server. It counts towards the 128-byte limit.
         /// Tickets report their keys without the prefix.</summary>
+        /// <remarks>The client doesn't take its prefix from <c>TICKETING_KEY_PREFIX</c>. If that variable is set, a prefix is
+        /// required: pass the variable's value, or <c>""</c> for none.</remarks>
         public string? KeyPrefix { get; set; }
 
         /// <summary>The prefix as raw bytes, for binary keys. Set either this or <see cref="KeyPrefix"/>, but not
         /// both.</summary>
         public byte[]? KeyPrefixBytes { get; set; }
+
+        /// <summary>Whether the configuration of <c>AddTicketing</c> has a prefix. An empty one leaves <see cref="KeyPrefix"/>
+        /// null, so that code can fill it in. This is a field, because the binder would take a property for a setting.</summary>
+        internal bool HasPrefixSetting = false;
 
         /// <summary>The default options for every acquire call.</summary>
         public AcquireOptions? Defaults { get; set; }

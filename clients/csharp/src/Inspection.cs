@@ -40,6 +40,9 @@ namespace Ticketing
         }
 
         /// <summary>The fencing token of the holder's ticket.</summary>
+#if NET
+        [System.Text.Json.Serialization.JsonNumberHandling(System.Text.Json.Serialization.JsonNumberHandling.WriteAsString)]
+#endif
         public ulong Token { get; }
 
         /// <summary>How many holders the ticket tolerates: 1 if it is exclusive, or null for a reader.</summary>

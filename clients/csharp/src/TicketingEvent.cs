@@ -46,6 +46,9 @@ namespace Ticketing
         public IReadOnlyList<LockKey> Keys { get; }
 
         /// <summary>The fencing token, if the event relates to a ticket.</summary>
+#if NET
+        [System.Text.Json.Serialization.JsonNumberHandling(System.Text.Json.Serialization.JsonNumberHandling.WriteAsString)]
+#endif
         public ulong Token { get; }
 
         /// <summary>The duration associated with the event. For a "granted" or "timed out" event, this is how
@@ -61,5 +64,9 @@ namespace Ticketing
 
         /// <summary>For a "disconnected" event, the reason the connection was closed.</summary>
         public string? Reason { get; internal set; }
+
+        /// <summary>Returns the kind, and the keys and token or the address. <c>ILogger</c> shows an event this way.</summary>
+        public override string ToString() =>
+            $"{Kind} {Address ?? Core.Arguments.Quoted(Keys)}{(Token == 0 ? "" : $" with token {Token}")}";
     }
 }

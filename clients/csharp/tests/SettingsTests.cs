@@ -61,7 +61,7 @@ namespace Ticketing.Tests
 
         // REQ-URL-PREFIXVARIABLE
         [Theory]
-        [InlineData("staging/", "", true)]
+        [InlineData("staging/", "", false)]
         [InlineData("staging/", "production/", true)]
         [InlineData("staging/ ", "staging/", true)]
         [InlineData("staging/", "staging/", false)]
@@ -77,6 +77,37 @@ namespace Ticketing.Tests
             Assert.Equal(warns ? warning : "", string.Join("\n", lines));
         }
 
+        // REQ-URL-PREFIXVARIABLE
+        [Fact]
+        public void ThePrefixVariableNeedsAPrefix()
+        {
+            Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
+            var problem = Assert.Throws<TicketingException>(() => new TicketingClient("ticketing://127.0.0.1:1"));
+            Assert.Contains("or an empty KeyPrefix to use none", problem.Message);
+            new TicketingClient("ticketing://127.0.0.1:1", new ClientOptions { KeyPrefixBytes = Array.Empty<byte>() }).Dispose();
+        }
+
+        // REQ-BYTES-CUTNAME
+        [Fact]
+        public void AChosenNameThatIsCutIsWarnedOf()
+        {
+            var longest = new string('n', 64 - $";csharp/{Driver.Configuration.Version}".Length);
+            var warning = $"the name \"{longest}_\" is too long, so others see it as \"{longest[3..]}…\"; " +
+                          $"use at most {longest.Length} bytes";
+            Assert.Equal(warning, Logged(new ClientOptions { Name = longest + "\n" }));
+            Environment.SetEnvironmentVariable("TICKETING_NAME", longest + "_");
+            Assert.Equal(warning, Logged(new ClientOptions()));
+            Assert.Equal("", Logged(new ClientOptions { Name = longest }) + Logged(new ClientOptions { Label = "label" }));
+
+            static string Logged(ClientOptions options)
+            {
+                var logged = "";
+                options.Log = (level, text) => logged += text;
+                new TicketingClient("ticketing://127.0.0.1:1", options).Dispose(); // It doesn't connect.
+                return logged;
+            }
+        }
+
         [Fact]
         public void AWarningIsPrintedByDefault()
         {
@@ -85,7 +116,7 @@ namespace Ticketing.Tests
             Console.SetError(printed);
             try
             {
-                new TicketingClient("ticketing://192.0.2.1").Dispose(); // It doesn't connect.
+                new TicketingClient("ticketing://127.0.0.1:1", new ClientOptions { KeyPrefix = "a/" }).Dispose();
             }
             finally
             {

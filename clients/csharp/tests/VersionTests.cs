@@ -84,7 +84,8 @@ namespace Ticketing.Tests
         {
             string Text(string name) => Encoding.UTF8.GetString(Label.FromName(name, "1"));
             Assert.Equal("müller café___😀;csharp/1", Text("müller café\n\u0085\uD800😀"));
-            Assert.Equal(new string('請', 18) + ";csharp/1", Text(new string('請', 30)));
+            Assert.Equal(new string('請', 17) + "…;csharp/1", Text(new string('請', 30)));
+            Assert.Equal(new string('n', 55) + ";csharp/1", Text(new string('n', 55)));
             foreach (var label in new[] { "", "a\tb", "\u009F", "\uDC00", new string('é', 33) })
                 Assert.Contains("Label needs", Assert.Throws<TicketingException>(() => Label.Explicit(label)).Message);
         }

@@ -133,11 +133,13 @@ public class AddTicketingTests
     }
 
     // REQ-URL-PREFIXVARIABLE
-    [Fact]
-    public async Task ThePrefixVariableIsWarnedOfOnce()
+    [Theory]
+    [InlineData("KeyPrefix=production/", 1)]
+    [InlineData("KeyPrefix=", 0)]
+    public async Task ThePrefixVariableIsWarnedOfOnceUnlessThePrefixIsEmpty(string setting, int warnings)
     {
         var lines = new ConcurrentQueue<string>();
-        await using var app = new App([$"Url={App.Nowhere}"], services =>
+        await using var app = new App([$"Url={App.Nowhere}", setting], services =>
             services.AddTicketing(options => options.Client.Log = (level, text) => lines.Enqueue(text)));
         Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
         try
@@ -149,7 +151,24 @@ public class AddTicketingTests
         {
             TestServer.ClearVariables();
         }
-        Assert.Contains("TICKETING_KEY_PREFIX", lines.Single());
+        Assert.Equal(warnings, lines.Count(line => line.Contains("TICKETING_KEY_PREFIX")));
+    }
+
+    // REQ-URL-PREFIXVARIABLE
+    [Fact]
+    public async Task ThePrefixVariableWithoutAPrefixStopsTheStart()
+    {
+        await using var app = new App([$"Url={App.Nowhere}"]);
+        Environment.SetEnvironmentVariable("TICKETING_KEY_PREFIX", "staging/");
+        try
+        {
+            var wrong = await Assert.ThrowsAsync<OptionsValidationException>(() => app.Host.StartAsync());
+            Assert.Contains("TICKETING_KEY_PREFIX", wrong.Message);
+        }
+        finally
+        {
+            TestServer.ClearVariables();
+        }
     }
 
     // REQ-SHUT-EXITLAST

@@ -20,9 +20,12 @@ public class JsonTests
         await using var client = await TestServer.Shared.ConnectAsync(new ClientOptions { OnEvent = Record });
         await using var ticket = await client.AcquireAsync("json");
         Assert.Equal(ticket.Key, JsonSerializer.Deserialize<LockKey>(JsonSerializer.Serialize(ticket.Key)));
-        var expected = $"\"Keys\":[\"json\"],\"Token\":{ticket.Token}";
+        var expected = $"\"Keys\":[\"json\"],\"Token\":\"{ticket.Token}\"";
         Assert.Contains(expected, JsonSerializer.Serialize(ticket));
-        Assert.Contains(expected, JsonSerializer.Serialize(await granted.Task.WaitAsync(TestServer.Patience)));
+        var grant = await granted.Task.WaitAsync(TestServer.Patience);
+        Assert.Contains($"\"Kind\":{(int)EventKind.Granted},{expected}", JsonSerializer.Serialize(grant));
+        Assert.Contains($"\"Token\":\"{ticket.Token}\"", JsonSerializer.Serialize(await client.InspectAsync("json")));
+        Assert.Equal($"Granted \"json\" with token {ticket.Token}", grant.ToString());
     }
 
     [Fact]

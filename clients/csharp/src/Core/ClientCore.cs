@@ -77,6 +77,7 @@ namespace Ticketing.Core
         private ulong serials;
         private uint hellos;
         private ulong clientId;
+        private bool isIdSettled;
 
         /// <summary>Why the last round of connection attempts failed, or null if the client has connected
         /// since then.</summary>
@@ -181,9 +182,19 @@ namespace Ticketing.Core
         internal (ulong ClientId, uint Number) TakeHelloIdentity(byte[] greeting)
         {
             // Copies from one snapshot have the same random numbers, but get different nonces.
-            if (hellos == 0 && Settings.HasRandomId)
+            if (Settings.HasRandomId && !isIdSettled)
                 clientId ^= BinaryPrimitives.ReadUInt64BigEndian(greeting.AsSpan(greeting.Length - sizeof(ulong)));
+            isIdSettled = true;
             return (clientId, ++hellos);
+        }
+
+        /// <summary>Lets the next greeting change a random id again, unless the client holds a ticket.</summary>
+        /// <remarks>The link's hello has the client's highest number, so only a copy of the process can outrank it. Another
+        /// try with the same id would be granted that copy's tickets.</remarks>
+        internal void OnHelloOutranked()
+        {
+            if (Tickets.IsEmpty)
+                isIdSettled = false;
         }
 
         internal void Emit(Effect effect) => effects.Add(effect);

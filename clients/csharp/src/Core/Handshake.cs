@@ -191,6 +191,8 @@ namespace Ticketing.Core
                     throw new MalformedException($"{name} without a request");
                 return new LinkRefused(reply.Code, text);
             }
+            if (reply.Code == ErrorTakenOver)
+                core.OnHelloOutranked();
             var kind = kindName == "auth" ? ErrorKind.Auth : kindName == "protocol" ? ErrorKind.Protocol : ErrorKind.Connection;
             if (reply.Code == ErrorAuthFailed)
             {

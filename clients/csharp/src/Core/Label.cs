@@ -11,16 +11,13 @@ namespace Ticketing.Core
     {
         /// <summary>Builds a label from the client's name (sanitised and cut to fit), the language and the
         /// library's version.</summary>
-        internal static byte[] FromName(string name, string version)
-        {
-            var tail = Encoding.ASCII.GetBytes($";csharp/{version}");
-            var room = LabelBytesMax - tail.Length;
-            var text = Utf8(name);
-            var length = Math.Min(text.Length, room);
-            while (length < text.Length && (text[length] & 0xC0) == 0x80) // Inside a character.
-                length--;
-            return text.Take(length).Concat(tail).ToArray();
-        }
+        internal static byte[] FromName(string name, string version) => Utf8((Cut(name, version) ?? name) + Tail(version));
+
+        /// <summary>Returns a warning if <see cref="FromName"/> cuts the name, and otherwise null.</summary>
+        internal static string? CutWarning(string name, string version) => Cut(name, version) is string cut
+            ? $"the name \"{Encoding.UTF8.GetString(Utf8(name))}\" is too long, so others see it as \"{cut}\"; " +
+              $"use at most {Room(version)} bytes"
+            : null;
 
         /// <summary>Validates a label that the program has chosen.</summary>
         internal static byte[] Explicit(string label)
@@ -32,6 +29,22 @@ namespace Ticketing.Core
                                       $"characters (got \"{Checks.Sanitised(label)}\")");
             }
             return text;
+        }
+
+        private static string Tail(string version) => $";csharp/{version}";
+
+        private static int Room(string version) => LabelBytesMax - Tail(version).Length;
+
+        /// <summary>Returns the start of a name and an ellipsis, or null if the whole name fits.</summary>
+        private static string? Cut(string name, string version)
+        {
+            var text = Utf8(name);
+            if (text.Length <= Room(version))
+                return null;
+            var length = Room(version) - Utf8("…").Length;
+            while ((text[length] & 0xC0) == 0x80) // Inside a character.
+                length--;
+            return Encoding.UTF8.GetString(text, 0, length) + "…";
         }
 
         /// <summary>Encodes text, with an underscore for each control character and unpaired surrogate.</summary>

@@ -26,6 +26,8 @@ namespace Ticketing.Core
 
         internal Tickets(ClientCore core) => this.core = core;
 
+        internal bool IsEmpty => held.Count == 0;
+
         internal bool Has(ulong token) => held.ContainsKey(token);
 
         /// <summary>Returns whether one ticket has held the key since the given time or earlier.</summary>

@@ -25,7 +25,9 @@ namespace Ticketing.Driver
             var settings = Settings(target, options, transport.Secret);
             settings.HasDefaultUrl = url == null;
             var log = new Logger(options.Log);
-            WarnOfPrefixVariable(settings.KeyPrefix, log);
+            CheckPrefixVariable(options, settings.KeyPrefix, log);
+            if (options.Label == null && Label.CutWarning(ChosenName(options), Version) is string warning)
+                log.Write(TraceLevel.Warning, warning);
             return new ClientDriver(settings, transport, log, options.OnEvent);
         }
 
@@ -56,10 +58,15 @@ namespace Ticketing.Driver
         }
 
         /// <summary>Spring Boot reads this variable, so a deployment may expect every client to do so.</summary>
-        private static void WarnOfPrefixVariable(LockKey prefix, Logger log)
+        private static void CheckPrefixVariable(ClientOptions options, LockKey prefix, Logger log)
         {
             LockKey variable = Environment.GetEnvironmentVariable("TICKETING_KEY_PREFIX"); // A prefix is never trimmed.
-            if (variable.Length == 0 || variable == prefix)
+            if (variable.Length != 0 && options.KeyPrefix == null && options.KeyPrefixBytes == null && !options.HasPrefixSetting)
+            {
+                throw Failure.Invalid($"TICKETING_KEY_PREFIX is {Arguments.Quoted(variable)}, but the client doesn't read that " +
+                                      "variable; pass its value as KeyPrefix, or an empty KeyPrefix to use none");
+            }
+            if (variable.Length == 0 || prefix.Length == 0 || variable == prefix)
                 return;
             log.Write(TraceLevel.Warning,
                       $"TICKETING_KEY_PREFIX is {Arguments.Quoted(variable)}, but this client's key prefix is " +
@@ -94,11 +101,13 @@ namespace Ticketing.Driver
                 : "TICKETING_SECRET, which overrides TICKETING_SECRET_FILE";
         }
 
+        private static string ChosenName(ClientOptions options) => options.Name ?? Variable("TICKETING_NAME") ?? "";
+
         private static string Name(ClientOptions options)
         {
-            var name = options.Name ?? Variable("TICKETING_NAME");
-            if (!string.IsNullOrEmpty(name))
-                return name!;
+            var name = ChosenName(options);
+            if (name != "")
+                return name;
             using var process = Process.GetCurrentProcess();
             return FormattableString.Invariant($"{Environment.MachineName}:{process.Id}");
         }
