@@ -107,13 +107,10 @@ mod platform {
     pub fn clock_ns() -> u64 {
         #[cfg(target_os = "linux")]
         {
-            use std::sync::{Mutex, PoisonError};
-
             use crate::driver::os::steady_clock::SteadyClock;
 
-            static CLOCK: Mutex<SteadyClock> = Mutex::new(SteadyClock::new());
-            let mut clock = CLOCK.lock().unwrap_or_else(PoisonError::into_inner);
-            clock.now_ns(read)
+            static CLOCK: SteadyClock = SteadyClock::new();
+            CLOCK.now_ns(read)
         }
         #[cfg(not(target_os = "linux"))]
         read(ClockId::Monotonic)
