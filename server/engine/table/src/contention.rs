@@ -59,9 +59,9 @@ pub(crate) struct Contention {
     /// The position of each tally, by its key.
     index: HashTable<usize>,
     hasher: RandomState,
-    /// The position that was used last. A hand-off needs the same tally twice, and this saves a
-    /// lookup. It is only a hint, and may be stale.
-    recent: usize,
+    /// The cell and the position that were used last. A hand-off needs the same tally twice, and
+    /// this saves a lookup. It is only a hint, and may be stale.
+    recent: (u32, usize),
     /// The `floor_ns` of a new tally.
     floor_ns: u64,
     last_minute: Vec<ContendedKey>,
@@ -73,7 +73,7 @@ impl Contention {
             tallies: Vec::with_capacity(TALLIES_MAX),
             index: HashTable::with_capacity(TALLIES_MAX),
             hasher: RandomState::new(),
-            recent: 0,
+            recent: (0, 0),
             floor_ns: 0,
             last_minute: Vec::new(),
         }
@@ -81,21 +81,21 @@ impl Contention {
 
     /// Return the position of a key's tally, or the key's hash as the error.
     #[inline(always)]
-    fn find(&mut self, key: &[u8]) -> Result<usize, u64> {
+    fn find(&mut self, cell: u32, key: &[u8]) -> Result<usize, u64> {
         let has_key = |&at: &usize| self.tallies.get(at).is_some_and(|tally| tally.key() == key);
-        if !has_key(&self.recent) {
+        if self.recent.0 != cell || !has_key(&self.recent.1) {
             let hash = hash(&self.hasher, key);
-            self.recent = *self.index.find(hash, has_key).ok_or(hash)?;
+            self.recent = (cell, *self.index.find(hash, has_key).ok_or(hash)?);
         }
-        Ok(self.recent)
+        Ok(self.recent.1)
     }
 
     /// Add a tally for a key that has none, and return its position.
-    fn add(&mut self, key: &[u8], hash: u64) -> usize {
+    fn add(&mut self, cell: u32, key: &[u8], hash: u64) -> usize {
         if self.tallies.len() == TALLIES_MAX {
             self.drop_lesser_half();
         }
-        self.recent = self.tallies.len();
+        let at = self.tallies.len();
         let tally = self.tallies.push_mut(Tally {
             buffer: [0; KEY_BYTES_MAX],
             key_bytes: key.len(),
@@ -108,10 +108,12 @@ impl Contention {
             wait: Wait::default(),
         });
         tally.buffer[..key.len()].copy_from_slice(key);
-        self.add_to_index(self.recent);
-        self.recent
+        self.add_to_index(at);
+        self.recent = (cell, at);
+        at
     }
 
+    #[inline(always)]
     fn add_to_index(&mut self, at: usize) {
         let hash_of = |&at: &usize| self.tallies[at].hash;
         self.index.insert_unique(hash_of(&at), at, hash_of);
@@ -191,10 +193,10 @@ impl Table {
     #[inline(always)]
     pub(crate) fn tally_hold(&mut self, cell: u32, hold: Hold) {
         let key = self.keys.bytes(cell);
-        let at = match self.contention.find(key) {
+        let at = match self.contention.find(cell, key) {
             Ok(at) => at,
             Err(_) if self.long_held_keys().contains(key) => return,
-            Err(hash) => self.contention.add(key, hash),
+            Err(hash) => self.contention.add(cell, key, hash),
         };
         let tally = &mut self.contention.tallies[at];
         if hold.held_ns >= tally.hold.held_ns {
@@ -205,7 +207,7 @@ impl Table {
     /// Count a wait that has ended, if the key in `cell` has a tally.
     #[inline(always)]
     pub(crate) fn tally_wait(&mut self, cell: u32, wait: Wait, gave_up: bool) {
-        if let Ok(at) = self.contention.find(self.keys.bytes(cell)) {
+        if let Ok(at) = self.contention.find(cell, self.keys.bytes(cell)) {
             let tally = &mut self.contention.tallies[at];
             tally.waits += 1;
             tally.gave_up += u64::from(gave_up);
@@ -224,8 +226,8 @@ fn the_tallies_never_outgrow_their_reserved_memory() {
     let reserved = capacities(&contention);
     for number in 0..10 * TALLIES_MAX as u64 {
         let key = format!("{number:0KEY_BYTES_MAX$}").into_bytes();
-        let hash = contention.find(&key).unwrap_err();
-        let at = contention.add(&key, hash);
+        let hash = contention.find(0, &key).unwrap_err();
+        let at = contention.add(0, &key, hash);
         contention.tallies[at].total_ns = number;
         assert_eq!(capacities(&contention), reserved);
         if number == 5 * TALLIES_MAX as u64 {

@@ -72,6 +72,7 @@ pub enum KeyRefs {
 }
 
 impl KeyRefs {
+    #[inline(always)]
     pub fn new(cells: &[u32], limit: u16) -> Self {
         match *cells {
             [cell] if limit == 1 => KeyRefs::One(cell),
@@ -114,7 +115,7 @@ struct Hint {
 pub struct Keys {
     cells: Slab<KeyCell>,
     index: Index<u32>,
-    /// The cells and index buckets of the keys that were added last, by token. Most tickets are
+    /// The cells and index buckets of the keys that were granted last, by token. Most tickets are
     /// soon released, and this saves their lookup. An entry is only a hint, and may be stale.
     recent: Box<[Hint; RECENT]>,
     /// The hasher is randomly seeded to prevent hash-flooding attacks. The lock table is still
@@ -208,6 +209,11 @@ impl Keys {
         }
     }
 
+    /// Note the cell of a ticket that didn't add its key, so that `remove_if` finds it faster.
+    pub(crate) fn expect_release(&mut self, token: u64, cell: u32) {
+        self.recent[token as usize % RECENT].cell = cell;
+    }
+
     /// Remove a key if `decide` returns true for its cell. Otherwise, return the key's cell number
     /// or `NONE` as the error. It is fastest if `token` is the one that was passed to `add`.
     #[inline(always)]
@@ -218,8 +224,12 @@ impl Keys {
         decide: impl Fn(&KeyCell) -> bool,
     ) -> Result<KeyCell, u32> {
         let hint = self.recent[token as usize % RECENT];
-        let hinted = self.cells.get(hint.cell);
-        if hinted.is_some_and(|cell| cell.key.bytes() == key && decide(cell)) {
+        if let Some(cell) = self.cells.get(hint.cell)
+            && cell.key.bytes() == key
+        {
+            if !decide(cell) {
+                return Err(hint.cell);
+            }
             let is_removed = self
                 .index
                 .remove_at(hint.bucket as usize, |&cell| cell == hint.cell);

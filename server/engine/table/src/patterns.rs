@@ -17,6 +17,7 @@ impl KeyPatterns {
         }
     }
 
+    #[inline(always)]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.patterns.iter().any(|parts| matches(parts, key))
     }
@@ -27,8 +28,8 @@ fn matches(parts: &[Vec<u8>], key: &[u8]) -> bool {
     let [first, middle @ .., last] = parts else {
         return parts[0] == key;
     };
-    key.strip_prefix(first.as_slice())
-        .and_then(|rest| rest.strip_suffix(last.as_slice()))
+    key.strip_suffix(last.as_slice())
+        .and_then(|rest| rest.strip_prefix(first.as_slice()))
         .and_then(|rest| middle.iter().try_fold(rest, |rest, part| after(rest, part)))
         .is_some()
 }

@@ -242,14 +242,16 @@ impl Table {
 
     /// Mark a connection as dirty, so that it isn't removed before its replies are collected.
     pub fn mark_dirty(&mut self, link: u32) {
-        if !self.links[link].is_dirty {
-            self.links[link].is_dirty = true;
+        let connection = &mut self.links[link];
+        if !connection.is_dirty {
+            connection.is_dirty = true;
             self.dirty.push(link);
-            self.spare.lend_replies(&mut self.links[link].out);
+            self.spare.lend_replies(&mut connection.out);
         }
     }
 
     /// Remove a connection if it is no longer referenced.
+    #[inline(always)]
     pub fn free_link_if_unused(&mut self, number: u32) {
         let link = &self.links[number];
         if !link.is_dirty && !link.is_connected && !link.is_current && link.waiters == 0 {
@@ -285,7 +287,9 @@ impl Table {
 
     /// Add a waiter to a link's list, and count it as attached.
     pub(crate) fn add_to_link(&mut self, number: u32, link: u32) {
-        let first = self.links[link].first_waiter;
+        let connection = &mut self.links[link];
+        let first = std::mem::replace(&mut connection.first_waiter, number);
+        connection.waiters += 1;
         if first != NONE {
             self.waiters[first].previous_of_link = number;
         }
@@ -293,28 +297,28 @@ impl Table {
         waiter.link = link;
         waiter.previous_of_link = NONE;
         waiter.next_of_link = first;
-        self.links[link].first_waiter = number;
-        self.links[link].waiters += 1;
         self.attached += 1;
     }
 
     /// Take a waiter from its link's list. This may free the link.
+    #[inline(always)]
     pub(crate) fn remove_from_link(&mut self, number: u32) {
         let waiter = &mut self.waiters[number];
         let link = waiter.link;
         let before = waiter.previous_of_link;
         let next = waiter.next_of_link;
         waiter.link = NONE;
+        let connection = &mut self.links[link];
         if before == NONE {
-            self.links[link].first_waiter = next;
+            connection.first_waiter = next;
         } else {
             self.waiters[before].next_of_link = next;
         }
         if next != NONE {
             self.waiters[next].previous_of_link = before;
         }
-        self.links[link].waiters -= 1;
-        if self.links[link].term == self.term {
+        connection.waiters -= 1;
+        if connection.term == self.term {
             self.attached -= 1;
         } else {
             self.held_back -= 1;

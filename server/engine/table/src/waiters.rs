@@ -26,10 +26,11 @@ impl Table {
         }
         self.detached += 1;
         for &cell in waiter.keys.cells() {
-            if self.keys[cell].queue == NONE {
-                self.keys[cell].queue = self.queues.add(self.spare.take_queue());
+            let queue = &mut self.keys[cell].queue;
+            if *queue == NONE {
+                *queue = self.queues.add(self.spare.take_queue());
             }
-            self.queues[self.keys[cell].queue].detached += 1;
+            self.queues[*queue].detached += 1;
         }
         let number = self.waiters.add(waiter);
         self.waiting.add(&mut self.waiters, number);
@@ -46,6 +47,7 @@ impl Table {
     }
 
     /// Attach a detached waiter to a connection.
+    #[inline(always)]
     pub fn mark_attached(&mut self, number: u32, link: u32) {
         let waiter = &self.waiters[number];
         for &cell in waiter.keys.cells() {
@@ -63,10 +65,11 @@ impl Table {
         waiter.grace_end_ns = None;
         self.timed_waiters -= usize::from(waiter.wait_end_ns.is_some());
         waiter.wait_end_ns = None;
+        let is_detached = waiter.link == NONE;
         if wait_ms != WAIT_MS_FOREVER {
             self.set_wait(number, now + u64::from(wait_ms) * MS);
         }
-        if self.waiters[number].link == NONE {
+        if is_detached {
             self.mark_attached(number, link);
         } else {
             // The waiter keeps its place in the queues.
@@ -91,12 +94,15 @@ impl Table {
     }
 
     /// Take a waiter from its link, and let later waiters overtake it. This sets no deadline.
+    #[inline(always)]
     fn mark_detached(&mut self, number: u32) {
         let waiter = &self.waiters[number];
         for &cell in waiter.keys.cells() {
-            self.queues[self.keys[cell].queue].detach(waiter.joined);
-            if self.queues.len() > UNSHRUNK_MAX {
-                self.queues[self.keys[cell].queue].shrink();
+            let must_shrink = self.queues.len() > UNSHRUNK_MAX;
+            let queue = &mut self.queues[self.keys[cell].queue];
+            queue.detach(waiter.joined);
+            if must_shrink {
+                queue.shrink();
             }
         }
         self.detached += 1;
@@ -134,11 +140,12 @@ impl Table {
             self.scan_next = waiter.after;
         }
         for &cell in waiter.keys.cells() {
-            let queue = self.keys[cell].queue;
-            self.queues[queue].detached -= 1;
-            if self.queues[queue].len() == 0 {
-                self.spare.keep_queue(self.queues.remove(queue));
-                self.keys[cell].queue = NONE;
+            let key = &mut self.keys[cell];
+            let queue = &mut self.queues[key.queue];
+            queue.detached -= 1;
+            if queue.len() == 0 {
+                self.spare.keep_queue(self.queues.remove(key.queue));
+                key.queue = NONE;
             }
         }
         waiter
@@ -200,7 +207,8 @@ impl Table {
         if let [cell] = *cells {
             let first = self.first_waiter(cell);
             if first != NONE && self.can_be_granted(first) {
-                self.grant(first, now);
+                // The key is held again, so its entry stays.
+                return self.grant(first, now);
             }
         } else {
             let firsts = cells
@@ -239,6 +247,7 @@ impl Table {
         for &cell in waiter.keys.cells() {
             self.tally_wait(cell, waiter.reported(now), false);
         }
+        let first_cell = waiter.keys.cells()[0];
         let shared = if let KeyRefs::Shared { cell, .. } = waiter.keys {
             cell
         } else {
@@ -251,6 +260,7 @@ impl Table {
             waiter.lease_ms,
             now,
         );
+        self.keys.expect_release(token, first_cell);
         let waited_ms = u32::try_from(waited_ns / MS).unwrap_or(u32::MAX);
         wire::granted(
             &mut self.links[link].out,
