@@ -5,10 +5,11 @@ class KeyPatterns:
     """The keys that match one of several patterns, in which `*` stands for any bytes."""
 
     def __init__(self, patterns: tuple[str, ...]) -> None:
-        self._patterns = [pattern.encode().split(b"*") for pattern in patterns]
+        self.patterns = patterns
+        self._split = [pattern.encode().split(b"*") for pattern in patterns]
 
     def __contains__(self, key: bytes) -> bool:
-        return any(_matches(parts, key) for parts in self._patterns)
+        return any(_matches(parts, key) for parts in self._split)
 
 
 def _matches(parts: list[bytes], key: bytes) -> bool:

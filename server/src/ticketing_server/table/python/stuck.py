@@ -65,6 +65,8 @@ class WatchingTable(TicketTable):
 
     def expect_long_holds(self, patterns: tuple[str, ...]) -> None:
         """See `Table.expect_long_holds`."""
+        if patterns == self._long_held.patterns:
+            return
         self._long_held = keys = KeyPatterns(patterns)
         self._suspects = {
             token: suspect for token, suspect in self._suspects.items() if suspect.key not in keys
