@@ -177,7 +177,7 @@ struct Options {
     std::optional<std::string> secret{};
     /** This client's name, in UTF-8, for the server's logs and Client::inspect(). */
     std::optional<std::string> name{};
-    /** A prefix added to every key sent to the server. */
+    /** A prefix added to every key sent to the server. It is required if TICKETING_KEY_PREFIX is set. */
     std::optional<std::string> key_prefix{};
     /** The default options for every acquire call. */
     AcquireOptions acquire{};

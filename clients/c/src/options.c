@@ -156,6 +156,31 @@ static ticketing_status set_transport(ticketing_client *client, const ticketing_
     return TICKETING_OK;
 }
 
+static struct tk_quoted quote(const char *text)
+{
+    ticketing_key key = {text, strlen(text)};
+    return tk_quote(&(struct tk_keys){.count = 1, .shown = &key});
+}
+
+static ticketing_status set_prefix(struct tk_settings *settings, const char *given, ticketing_error *error)
+{
+    const char *wanted = getenv("TICKETING_KEY_PREFIX");
+    if (given == nullptr && wanted && *wanted) {
+        *error = tk_error(TICKETING_INVALID_ARGUMENT,
+                          "TICKETING_KEY_PREFIX is %s, but the client doesn't read that variable; pass its value as"
+                          " key_prefix, or an empty key_prefix to use none",
+                          quote(wanted).text);
+        return error->status;
+    }
+    settings->key_prefix = tk_copy_text(given ? given : "");
+    if (strlen(settings->key_prefix) >= TICKETING_KEY_BYTES_MAX) {
+        *error = tk_error(TICKETING_INVALID_ARGUMENT, "the key prefix has %zu bytes: the limit is %d",
+                          strlen(settings->key_prefix), TICKETING_KEY_BYTES_MAX - 1);
+        return error->status;
+    }
+    return TICKETING_OK;
+}
+
 ticketing_status tk_apply_options(ticketing_client *client, const char *url, const ticketing_options *given,
                                   ticketing_error *error)
 {
@@ -169,12 +194,8 @@ ticketing_status tk_apply_options(ticketing_client *client, const char *url, con
                           options->size, sizeof *options);
         return error->status;
     }
-    settings->key_prefix = tk_copy_text(options->key_prefix ? options->key_prefix : "");
-    if (strlen(settings->key_prefix) >= TICKETING_KEY_BYTES_MAX) {
-        *error = tk_error(TICKETING_INVALID_ARGUMENT, "the key prefix has %zu bytes: the limit is %d",
-                          strlen(settings->key_prefix), TICKETING_KEY_BYTES_MAX - 1);
+    if (set_prefix(settings, options->key_prefix, error) != TICKETING_OK)
         return error->status;
-    }
     settings->release_on_close = options->release_on_close;
     settings->observed = (client->on_event = options->on_event) != nullptr;
     settings->logged = (client->on_log = options->on_log) != nullptr;
@@ -185,25 +206,28 @@ ticketing_status tk_apply_options(ticketing_client *client, const char *url, con
     return set_transport(client, options, error);
 }
 
-static struct tk_quoted quote(const char *text)
-{
-    ticketing_key key = {text, strlen(text)};
-    return tk_quote(&(struct tk_keys){.count = 1, .shown = &key});
-}
-
-void tk_warn_of_prefix_variable(ticketing_client *client)
+static void warn_of_prefix_variable(ticketing_client *client)
 {
     const char *wanted = getenv("TICKETING_KEY_PREFIX"), *prefix = client->settings.key_prefix;
-    if (wanted == nullptr || *wanted == '\0' || strcmp(wanted, prefix) == 0)
+    if (wanted == nullptr || *wanted == '\0' || *prefix == '\0' || strcmp(wanted, prefix) == 0)
         return;
     char text[1000];
     snprintf(text, sizeof text,
              "TICKETING_KEY_PREFIX is %s, but this client's key prefix is %s; the client doesn't read that variable,"
              " so pass its value as key_prefix",
              quote(wanted).text, quote(prefix).text);
-    tk_lock(client);
     tk_warn_always(client->core, text);
+}
+
+void tk_warn_of_options(ticketing_client *client, const ticketing_options *given)
+{
+    char *name = given && given->label ? nullptr : given_or_variable(given ? given->name : nullptr, "TICKETING_NAME");
+    tk_lock(client);
+    warn_of_prefix_variable(client);
+    if (name)
+        tk_warn_if_name_is_cut(client->core, name);
     tk_leave(client);
+    free(name);
 }
 
 static bool reload_secret(ticketing_client *client, ticketing_error *error)

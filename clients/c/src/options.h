@@ -6,7 +6,7 @@
 /* Validates the user-supplied URL and options, and applies them to the client. */
 ticketing_status tk_apply_options(ticketing_client *client, const char *url, const ticketing_options *given,
                                   ticketing_error *error);
-/* Warns if TICKETING_KEY_PREFIX is set, and differs from the prefix of a new client. */
-void tk_warn_of_prefix_variable(ticketing_client *client);
+/* Warns if a new client's name is cut, or if its prefix differs from TICKETING_KEY_PREFIX. */
+void tk_warn_of_options(ticketing_client *client, const ticketing_options *given);
 
 #endif

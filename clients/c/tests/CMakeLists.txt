@@ -18,6 +18,10 @@ target_compile_definitions(replayer PRIVATE _GNU_SOURCE)
 add_test(NAME discarded_tickets
          COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 5" sh ${CMAKE_CXX_COMPILER} -std=c++23
                  -fsyntax-only -I${PROJECT_SOURCE_DIR}/include ${CMAKE_CURRENT_SOURCE_DIR}/discarded_tickets.cpp)
+add_test(NAME temporary_tickets
+         COMMAND ${CMAKE_CXX_COMPILER} -std=c++23 -Wall -Wextra -Werror -fsyntax-only -Iinclude
+                 tests/temporary_tickets.cpp
+         WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
 add_test(NAME ignored_statuses
          COMMAND sh -c "test $(\"$@\" 2>&1 | grep -c Wunused-result) = 9" sh ${CMAKE_C_COMPILER} -std=c23
                  -fsyntax-only -I${PROJECT_SOURCE_DIR}/include ${CMAKE_CURRENT_SOURCE_DIR}/ignored_statuses.c)

@@ -106,17 +106,35 @@ TEST(a_prefix_variable_that_differs_is_warned_of)
         unsetenv("TICKETING_KEY_PREFIX");
         return text;
     };
-    const std::string warning = "TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"\"; the client"
-                                " doesn't read that variable, so pass its value as key_prefix";
-    CHECK(written("staging/", "") == "ticketing: " + warning + "\n");
+    const std::string warning = "TICKETING_KEY_PREFIX is \"staging/\", but this client's key prefix is \"a\"; the"
+                                " client doesn't read that variable, so pass its value as key_prefix";
+    CHECK(written("staging/", "a") == "ticketing: " + warning + "\n");
     CHECK(written("staging/", "staging/").empty() && written("", "staging/").empty());
+    CHECK(written("staging/", "").empty());
     CHECK(written("a\n", "a").contains("is \"a\\x0a\", but this client's key prefix is \"a\""));
     std::vector<std::string> logged;
     options.on_log = [&](ticketing_log_level level, const char *line) {
         if (level == TICKETING_LOG_WARNING)
             logged.emplace_back(line);
     };
-    CHECK(written("staging/", "").empty() && logged == std::vector{warning});
+    CHECK(written("staging/", "a").empty() && logged == std::vector{warning});
+}
+
+// REQ-BYTES-CUTNAME
+TEST(a_chosen_name_that_is_cut_is_warned_of)
+{
+    auto written = [](const ticketing::Options &options) {
+        return standard_error_of([&] { Client::lazy("ticketing://127.0.0.1:1", options); });
+    };
+    const std::string longest(64 - std::string_view(";c/" TICKETING_VERSION).size(), 'n');
+    const std::string warning = "ticketing: the name \"" + longest + "_\" is too long, so others see it as \"" +
+                                longest.substr(3) + "…\"; use at most " + std::to_string(longest.size()) + " bytes\n";
+    CHECK(written({.name = longest + "\n"}) == warning);
+    CHECK(written({.name = longest}).empty() && written({.name = longest + "n", .label = "label"}).empty());
+    setenv("TICKETING_NAME", (longest + "_").c_str(), 1);
+    std::string from_variable = written({});
+    unsetenv("TICKETING_NAME");
+    CHECK(from_variable == warning);
 }
 
 // The clients are lazy, so a client that wrongly accepts its settings still dials nothing.
@@ -125,6 +143,10 @@ TEST(settings_that_would_be_dropped_are_refused)
     setenv("TICKETING_URL", "ticketing://127.0.0.1:1", 1);
     CHECK(status_of([] { Client::lazy(""); }) == TICKETING_INVALID_ARGUMENT);
     unsetenv("TICKETING_URL");
+    setenv("TICKETING_KEY_PREFIX", "staging/", 1);
+    ticketing::Error unprefixed = error_of([] { Client::lazy("ticketing://127.0.0.1:1"); });
+    unsetenv("TICKETING_KEY_PREFIX");
+    CHECK(message_contains(unprefixed, "or an empty key_prefix to use none"));
     ticketing::Options options{.tls_key = "client.key"};
     CHECK(message_contains(error_of([&] { Client::lazy("ticketing://127.0.0.1:1", options); }), "ticketings://"));
     CHECK(message_contains(error_of([&] { Client::lazy("ticketings://127.0.0.1:1", options); }), "tls_cert"));

@@ -184,22 +184,51 @@ ticketing_status tk_check_label(const char *given, char label[TICKETING_LABEL_BY
     return TICKETING_OK;
 }
 
-/* Builds the label from a name, sanitised and truncated to fit, and the language and version. */
-void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES])
+static const char LABEL_TAIL[] = ";c/" TICKETING_VERSION;
+constexpr size_t NAME_BYTES_MAX = TICKETING_LABEL_BYTES - sizeof LABEL_TAIL;
+
+/* Copies as many whole characters as fit into `room` bytes, sanitised, and a NUL. Returns whether all fit. */
+static bool copy_name(const char *name, char *copy, size_t room)
 {
-    static const char tail[] = ";c/" TICKETING_VERSION;
-    const size_t room = TICKETING_LABEL_BYTES - sizeof tail;
     size_t used = 0;
-    while (*name) {
+    for (*copy = '\0'; *name; copy[used] = '\0') {
         const char *character = name;
         bool is_kept = tk_is_label_character(tk_next_character(&name, SIZE_MAX));
         size_t size = is_kept ? (size_t)(name - character) : 1;
         if (used + size > room)
-            break;
-        memcpy(label + used, is_kept ? character : "_", size);
+            return false;
+        memcpy(copy + used, is_kept ? character : "_", size);
         used += size;
     }
-    memcpy(label + used, tail, sizeof tail);
+    return true;
+}
+
+/* Writes the name as others see it, and returns whether it had to be cut. */
+static bool cut_name(const char *name, char shown[NAME_BYTES_MAX + 1])
+{
+    static const char ellipsis[] = "\xE2\x80\xA6";
+    if (copy_name(name, shown, NAME_BYTES_MAX))
+        return false;
+    copy_name(name, shown, NAME_BYTES_MAX - strlen(ellipsis));
+    memcpy(shown + strlen(shown), ellipsis, sizeof ellipsis);
+    return true;
+}
+
+void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES])
+{
+    cut_name(name, label);
+    memcpy(label + strlen(label), LABEL_TAIL, sizeof LABEL_TAIL);
+}
+
+void tk_warn_if_name_is_cut(struct tk_core *core, const char *name)
+{
+    char shown[NAME_BYTES_MAX + 1], full[1000], text[1200];
+    if (!cut_name(name, shown))
+        return;
+    copy_name(name, full, sizeof full - 1);
+    snprintf(text, sizeof text, "the name \"%s\" is too long, so others see it as \"%s\"; use at most %zu bytes", full,
+             shown, NAME_BYTES_MAX);
+    tk_warn_always(core, text);
 }
 
 static bool is_unreserved(char c)

@@ -139,7 +139,9 @@ ticketing_status tk_check_secret(const char *secret, ticketing_error *error);
 /* Converts a caller's limit to the one that the protocol writes. */
 ticketing_status tk_check_limit(int64_t given, uint16_t *limit, ticketing_error *error);
 ticketing_status tk_check_label(const char *given, char label[TICKETING_LABEL_BYTES], ticketing_error *error);
+/* Builds the label from a name, sanitised and cut to fit, and the language and version. */
 void tk_make_label(const char *name, char label[TICKETING_LABEL_BYTES]);
+void tk_warn_if_name_is_cut(struct tk_core *core, const char *name);
 void tk_format_reference(uint64_t token, const ticketing_key *key, char *reference);
 ticketing_status tk_parse_reference(const char *reference, uint64_t *token, struct tk_keys **key,
                                     ticketing_error *error);

@@ -11,13 +11,6 @@ static const char *secret_for(const struct tk_link *link)
     return link->falls_back ? link->served_secret : link->settings->secret;
 }
 
-/* Copies from one snapshot have the same random numbers, but get different nonces. */
-static uint64_t first_client_id(const struct tk_link *link)
-{
-    uint64_t nonce = tk_get(link->greeting + sizeof link->greeting - sizeof nonce, sizeof nonce);
-    return link->settings->client_id ^ (link->settings->has_random_id ? nonce : 0);
-}
-
 /* Buffers the server's greeting until it is complete, then replies with a hello frame. */
 const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct tk_link_event *event)
 {
@@ -48,13 +41,15 @@ const char *tk_link_read_greeting(struct tk_link *link, int64_t now_ns, struct t
         return "not another node";
     const struct tk_settings *settings = link->settings;
     struct tk_link *owner = link->suspect ? link->suspect : link;
-    if (owner->hellos == 0)
-        owner->client_id = first_client_id(link);
+    /* Copies from one snapshot have the same random numbers, but get different nonces. */
+    if (settings->has_random_id && !owner->is_id_settled)
+        owner->id_mask ^= tk_get(link->greeting + sizeof link->greeting - sizeof(uint64_t), sizeof(uint64_t));
+    owner->is_id_settled = true;
     uint32_t number = ++owner->hellos;
     snprintf(link->secret, sizeof link->secret, "%s", secret_for(link));
     tk_client_nonce(settings->seed, number, link->nonce);
     struct tk_hello hello = {.version = TICKETING_PROTOCOL_VERSION,
-                             .client_id = owner->client_id,
+                             .client_id = settings->client_id ^ owner->id_mask,
                              .connection = number,
                              .nonce = link->nonce,
                              .label = settings->label,
@@ -185,6 +180,12 @@ static const char *read_error(struct tk_link *link, const struct tk_reply *reply
         }
         return nullptr;
     }
+    /*
+     * This hello has the client's highest number, so only a copy of the process can outrank it. Another
+     * try with the same id would be granted that copy's tickets.
+     */
+    if (reply->code == TICKETING_WIRE_ERROR_TAKEN_OVER && !link->suspect && *link->ticket_count == 0)
+        link->is_id_settled = false;
     ticketing_status status = tk_wire_error_status(reply->code);
     if (status != TICKETING_AUTH && status != TICKETING_PROTOCOL)
         status = TICKETING_CONNECTION;

@@ -68,7 +68,7 @@ struct tk_settings {
     struct tk_target target;
     bool uses_default_url; /* neither the program nor TICKETING_URL gave one */
     uint64_t client_id;
-    bool has_random_id; /* the library chose `client_id`, so the first greeting may still change it */
+    bool has_random_id; /* the library chose `client_id`, so a greeting may change it */
     uint8_t seed[TK_SEED_BYTES];
     char label[TICKETING_LABEL_BYTES];
     char *secret, *key_prefix;
@@ -195,6 +195,7 @@ struct tk_link {
     struct tk_alarm alarm;
     struct tk_deadlines *deadlines;
     const struct tk_settings *settings;
+    const size_t *ticket_count; /* how many tickets the client holds; not set in the scout */
     struct tk_names *names;
     struct tk_rounds rounds;
     struct tk_backoff backoff;
@@ -204,7 +205,8 @@ struct tk_link {
     struct tk_name *awaited;                            /* in TK_LINK_RESOLVING, from tk_link_resolving() on */
     struct tk_endpoint resolved;                        /* the last one whose addresses a round got */
     union tk_ip ip;                                     /* the address of this connection, as in struct tk_attempt */
-    uint64_t client_id;                                 /* of all hellos, also the scout's */
+    uint64_t id_mask;                                   /* what greetings have changed in a random client id */
+    bool is_id_settled;                                 /* the next greeting leaves the id as it is */
     uint32_t hellos;                                    /* also counts the scout's */
     char secret[TICKETING_SECRET_BYTES_MAX + 1];        /* of the latest hello */
     char served_secret[TICKETING_SECRET_BYTES_MAX + 1]; /* of the latest connection that became ready */
