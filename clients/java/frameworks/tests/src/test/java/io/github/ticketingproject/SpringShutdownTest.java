@@ -78,7 +78,7 @@ class SpringShutdownTest {
         var leads = new CountDownLatch(1);
         var mayStop = new Semaphore(0);
         var candidate =
-                new DefaultCandidate() {
+                new DefaultCandidate(null, "billing") {
                     @Override
                     public void onGranted(Context context) {
                         leads.countDown();
