@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from ticketing_spec import load_spec
 from ticketing_spec.constants import constants
-from ticketing_spec.emitters.tables import TARGETS, VERSION3_TARGETS
+from ticketing_spec.emitters.tables import CLIENT_TARGETS, SERVER_TARGETS, VERSION3_TARGETS
 from ticketing_spec.generate import REPOSITORY
 from ticketing_spec.model import SPEC_DIR
 from ticketing_spec.own_tools import put_on_path
@@ -17,7 +17,8 @@ from tools.builds.versions import lacks
 
 put_on_path()
 SPEC = load_spec()
-PATHS = {t.language: REPOSITORY / t.path for t in TARGETS}
+PATHS = {t.language: REPOSITORY / t.path for t in CLIENT_TARGETS}
+TARGETS = (*CLIENT_TARGETS, *SERVER_TARGETS, *VERSION3_TARGETS)
 TSC = SPEC_DIR / "tools" / "node_modules" / ".bin" / "tsc"
 
 
@@ -35,7 +36,7 @@ def run(command: list[str], cwd: Path) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize("target", [*TARGETS, *VERSION3_TARGETS], ids=lambda t: t.path)
+@pytest.mark.parametrize("target", TARGETS, ids=lambda t: t.path)
 def test_file_names_say_that_they_are_generated(target: object) -> None:
     stem = Path(target.path).stem.lower().replace("_", "")
     assert stem.endswith("gen")
@@ -48,18 +49,17 @@ def test_names_are_unique() -> None:
 
 
 def test_python_has_every_value() -> None:
-    for target in (*TARGETS[:2], *VERSION3_TARGETS):
+    for target in (t for t in TARGETS if t.language == "python"):
         scope: dict[str, object] = {}
         exec((REPOSITORY / target.path).read_text(), scope)
         spec = load_spec("version3") if "v3" in target.path else SPEC
-        assert scope["SPEC_DIGEST"] == spec.digest
+        assert scope.get("SPEC_DIGEST") == (spec.digest if target in CLIENT_TARGETS else None)
         for item in constants(spec):
             assert scope[item.name] == item.value
         assert scope["CLIENT_BODY_BYTES"][0x41] == spec.frame("client", "acquire").body_bytes
         assert {code: row.name for code, row in scope["ERRORS"].items()} == {
             e.code: e.name for e in spec.errors
         }
-    assert len({(REPOSITORY / t.path).read_bytes() for t in TARGETS[:2]}) == 1
 
 
 @pytest.mark.slow

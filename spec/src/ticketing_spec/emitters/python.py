@@ -18,14 +18,15 @@ class ErrorRow(NamedTuple):
 '''
 
 
-def emit(spec: Spec, header: str) -> str:
+def emit(spec: Spec, header: str, *, with_digest: bool = True) -> str:
     lines = [
         f"# {header}",
         f'"""Numbers, names and texts of the Ticketing protocol, version {spec.version}."""',
         "",
     ]
-    lines += ["from typing import Final, NamedTuple", ""]
-    lines.append(f'SPEC_DIGEST: Final = "{spec.digest}"')
+    lines += ["from typing import Final, NamedTuple"]
+    if with_digest:
+        lines += ["", f'SPEC_DIGEST: Final = "{spec.digest}"']
     section = ""
     for item in constants(spec):
         if item.section != section:

@@ -4,11 +4,12 @@ from ticketing_spec.constants import Named, constants, is_op, width
 from ticketing_spec.model import Spec
 
 
-def emit(spec: Spec, header: str) -> str:
+def emit(spec: Spec, header: str, *, with_digest: bool = True) -> str:
     lines = [f"// {header}", "", "//! Numbers, names and texts of the Ticketing protocol.", ""]
     lines.append("#![allow(dead_code)]")
-    lines += ["", "/// Names the spec that these constants come from."]
-    lines.append(f'pub const SPEC_DIGEST: &str = "{spec.digest}";')
+    if with_digest:
+        lines += ["", "/// Names the spec that these constants come from."]
+        lines.append(f'pub const SPEC_DIGEST: &str = "{spec.digest}";')
     section = ""
     for item in constants(spec):
         if item.section != section:

@@ -1,6 +1,5 @@
 """The contents of formats.toml."""
 
-import hashlib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -50,7 +49,6 @@ class Field:
 @dataclass(frozen=True)
 class Formats:
     file: str
-    digest: str
     constants: Mapping[str, Constant]
     enums: Mapping[str, tuple[EnumValue, ...]]
     layouts: Mapping[str, tuple[Field, ...]]
@@ -85,7 +83,7 @@ class Formats:
 
 def load_formats(directory: Path = SPEC_DIR) -> Formats:
     """Load formats.toml. Raise SpecError if it is invalid."""
-    data, raw = read_toml(directory / FILE)
+    _, raw = read_toml(directory / FILE)
     try:
         constants = {}
         for it in raw["constant"]:
@@ -95,7 +93,7 @@ def load_formats(directory: Path = SPEC_DIR) -> Formats:
         layouts = {name: tuple(Field(**it) for it in rows) for name, rows in raw["layout"].items()}
     except (KeyError, TypeError) as error:
         raise SpecError(f"{FILE}: an attribute is missing or unknown: {error}") from error
-    formats = Formats(FILE, hashlib.sha256(data).hexdigest()[:16], constants, enums, layouts)
+    formats = Formats(FILE, constants, enums, layouts)
     if problems := [f"{FILE}: {problem}" for problem in _problems(formats)]:
         raise SpecError("\n".join(problems))
     return formats
