@@ -156,13 +156,7 @@ def test_the_lease_of_acquire_and_extend_is_fixed() -> None:
 def test_acquire_and_ping_can_print_json(server: ServerThread) -> None:
     found = json.loads(finish(server.url, "acquire", "k", "--json").stdout)
     token = found["reference"].partition(":")[0]
-    assert found == {
-        "key": "k",
-        "keys": ["k"],
-        "token": token,
-        "token_string": token,
-        "reference": f"{token}:k",
-    }
+    assert found == {"key": "k", "keys": ["k"], "token": token, "reference": f"{token}:k"}
     assert finish(server.url, "release", found["reference"]).returncode == 0
     assert json.loads(finish(server.url, "ping", "--json").stdout)["milliseconds"] > 0
 

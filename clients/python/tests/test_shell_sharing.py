@@ -53,7 +53,6 @@ def test_inspect_lists_the_holders_as_text_and_json(server: ServerThread) -> Non
         assert (len(others), 0 < first.pop("remaining_ms") <= 30_000) == (15, True)
         assert first == {
             "token": str(token),
-            "token_string": str(token),
             "limit": None,
             "shared": True,
             "label": label,

@@ -101,7 +101,6 @@ def as_fields(found: Inspection) -> dict[str, object]:
     holders = [
         {
             "token": str(one.token),
-            "token_string": str(one.token),
             "limit": one.limit,
             "shared": one.shared,
             "remaining_ms": round(one.remaining * 1_000),
