@@ -91,10 +91,6 @@ def test_an_adapter_may_decline_only_the_vectors_with_huge_ids():
             assert passed == (max(ids) >= 2**53), vector.id
 
 
-def test_vectors_of_version_3_are_not_for_clients():
-    assert load_checks(SPEC_DIR / "vectors" / "v3-client.vec") == []
-
-
 @pytest.mark.parametrize("text", ["", "# only a comment\n", "id: a\nid: b\n", "id: a\nnonsense\n"])
 def test_empty_or_malformed_vector_files_are_refused(text):
     with pytest.raises(VectorError):

@@ -20,7 +20,6 @@ from ticketing_conformance.streams import the_spec
 from ticketing_conformance.suites.resources import Tools
 
 SUITE = "vectors"
-PREFIX = "v5-"
 FAILURES_SHOWN_MAX = 8
 HEAD_FIELDS = ("id", "frame", "hash", "dir", "flags", "why", "wire", "error", "layer", "answer")
 ID_FIELDS = ("request_id", "acquire_id", "echo")
@@ -92,9 +91,7 @@ def parse_vectors(text: str, name: str) -> list[Vector]:
 
 
 def load_checks(path: Path) -> list[Check]:
-    """Return the tests for a vector file. Only the vectors of the current version are tested."""
-    if not path.name.startswith(PREFIX):
-        return []
+    """Return the tests for a vector file."""
     checks: dict[str, Check] = {}
     for vector in parse_vectors(path.read_text(encoding="utf-8"), path.name):
         for way in _ways(vector):
