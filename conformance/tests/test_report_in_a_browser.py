@@ -36,7 +36,7 @@ def page():
 def folder(tmp_path_factory):
     """A report in which one test passed and one failed for each requirement.
 
-    All clients also sent the golden bytes of one scenario.
+    All clients also sent the golden bytes of one scenario, and passed a case of the other suites.
     """
     fields = {"request_id": 1, "wait_ms": 0, "lease_ms": 5, "key": b"orders/42"}
     sent = encode(the_spec(), "client", "acquire", fields).hex()
@@ -53,6 +53,11 @@ def folder(tmp_path_factory):
     languages = {name: entry.language for name, entry in load_languages().items()}
     results += [
         Result("identity/single-key", "identity", f"{name}-sync", "passed", digest=golden.digest)
+        for name in languages
+    ]
+    results += [
+        Result(f"{suite}/a", suite, f"{name}-sync", "passed")
+        for suite in ("vectors", "behaviour", "hostile", "faults", "lockstep")
         for name in languages
     ]
     scope = Scope(languages=languages, started=list(languages), golden={"single-key": golden})
@@ -73,21 +78,23 @@ def test_each_table_leaves_room_for_whole_words(page, folder, name, width):
     assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 
-@pytest.mark.parametrize("width", [375, 768, 1280])
+@pytest.mark.parametrize("width", [375, 390, 768, 1280])
 @pytest.mark.parametrize("name", ["index.html", "failure-*.html"])
-def test_no_table_of_bytes_scrolls_sideways(page, folder, name, width):
+def test_no_table_of_results_or_bytes_scrolls_sideways(page, folder, name, width):
     (file,) = folder.glob(name)
     page.set_viewport_size({"width": width, "height": 800})
     page.goto(file.as_uri())
     hidden = "(all) => all.map((box) => box.scrollWidth - box.clientWidth)"
-    assert set(page.eval_on_selector_all(".scroll:has(.bytes, .stream)", hidden)) == {0}
+    assert set(page.eval_on_selector_all(".scroll:has(.results, .bytes, .stream)", hidden)) == {0}
 
 
-def test_on_a_phone_each_mark_names_its_client(page, folder):
+def test_on_a_phone_each_mark_names_its_client_and_each_number_its_suite(page, folder):
     page.set_viewport_size({"width": 375, "height": 800})
     page.goto((folder / "index.html").as_uri())
     marks = page.eval_on_selector_all(".bytes td.passed", LABELLED)
     assert marks[:3] == ["Python ✓", "JavaScript ✓", "Go ✓"]
+    numbers = page.eval_on_selector_all(".results td.passed", LABELLED)
+    assert numbers[:2] == ["vectors 1", "identity 1"]
 
 
 def test_a_test_that_did_not_run_has_not_passed(page, tmp_path):

@@ -5,6 +5,7 @@ The tests deliberately break each rule that the harness enforces, and check that
 
 import json
 import os
+import re
 import subprocess
 import sys
 import xml.etree.ElementTree as ElementTree
@@ -180,6 +181,15 @@ def test_the_report_is_written_as_html_junit_json_and_markdown(rules):
         (report / "index.html").read_text()
     )
     assert "`behaviour/unlisted-failure`" in (report / "report.md").read_text()
+
+
+def test_the_report_names_its_commit_and_date(rules):
+    written = rules[0].report()
+    assert (written["commit"] != "unknown") == (FAKE.parents[2] / ".git").exists()
+    assert re.fullmatch(r"\d{4}-\d\d-\d\d \d\d:\d\d UTC", written["date"])
+    for name in ("index.html", "report.md"):
+        text = (rules[0].path / "report" / name).read_text()
+        assert f"Ticketing commit: {written['commit']}. Date: {written['date']}." in text
 
 
 def test_a_passing_run_exits_with_0(folder):

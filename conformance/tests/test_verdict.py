@@ -302,6 +302,16 @@ def test_the_page_marks_the_field_that_differs_and_folds_the_skips(tmp_path):
     assert sorted(order, key=page.index) == list(order)
 
 
+def test_the_pages_show_text_in_backticks_as_code(tmp_path):
+    failed = result("behaviour/a", "go-sync", "failed", about="Sends `<ping>`.")
+    write_report(report_of([failed]), tmp_path)
+    (page,) = tmp_path.glob("failure-*.html")
+    assert "Sends <code>&lt;ping&gt;</code>." in page.read_text("utf-8")
+    requirements = (tmp_path / "index.html").read_text("utf-8").partition("Requirements: ")[2]
+    assert "<code>not_held</code>" in requirements
+    assert "`" not in requirements
+
+
 class Elements(HTMLParser):
     def __init__(self, html):
         super().__init__()

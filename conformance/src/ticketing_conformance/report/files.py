@@ -52,6 +52,7 @@ def report_json(report: Report) -> str:
     return json.dumps(
         {
             "spec_digest": the_spec().digest,
+            **asdict(report.scope.origin),
             "counts": {outcome: report.count(outcome) for outcome in OUTCOMES},
             "verdict": [line.text for line in (verdict.headline, *verdict.lines)],
             "clients": {

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ticketing_conformance.report.comparison import Scenario, compare_bytes
 from ticketing_conformance.report.frames import field_diagram, stream_table
-from ticketing_conformance.report.markup import bullets, cell, element, folded, page, table
+from ticketing_conformance.report.markup import bullets, cell, element, folded, page, prose, table
 from ticketing_conformance.report.summary import Report, by_reason
 from ticketing_conformance.report.table import HEADING, LEGEND, Table, results_table
 from ticketing_conformance.report.verdict import counted, listed, verdict_of
@@ -44,7 +44,8 @@ def write_site(report: Report, folder: Path) -> None:
 def _index(report: Report) -> str:
     results = results_table(report)
     parts = [_verdict(report), *_results(results), *_problems(report, results), *_bytes(report)]
-    return page("Ticketing conformance", "".join([*parts, *_details(report)]))
+    origin = _paragraph(report.scope.origin.text, "quiet")
+    return page("Ticketing conformance", "".join([origin, *parts, *_details(report)]))
 
 
 def _paragraph(text: str, kind: str = "") -> str:
@@ -64,7 +65,7 @@ def _results(results: Table) -> Iterator[str]:
 
     rows = []
     for row in results.clients:
-        cells = [cell(row.cell(suite).text, row.cell(suite).level) for suite in results.suites]
+        cells = [cell(row.cell(it).text, row.cell(it).level, label=it) for it in results.suites]
         cells = [wide(row.untested, row.level)] if row.untested else cells
         rows.append([element("th", escape(row.title)), *cells])
     for row in results.shared:
@@ -134,7 +135,7 @@ def _mark(scenario: Scenario, client: str, title: str) -> str:
 def _example(report: Report, scenario: Scenario) -> Iterator[str]:
     golden = scenario.golden.up
     yield element("h2", f"One scenario, byte by byte: {escape(scenario.name)}")
-    yield _paragraph(scenario.about)
+    yield element("p", prose(scenario.about))
     senders = listed([report.scope.title(client) for client in scenario.same]) or "no client"
     yield element("h3", escape(f"The {scenario.size:,} golden bytes, as sent by {senders}"))
     yield field_diagram(golden, golden)
@@ -188,9 +189,9 @@ def _requirements(report: Report) -> str:
             named += f" and {len(tests) - _TESTS_NAMED_MAX} more"
         failures = report.failures.get(known.id, [])
         kind = "failed" if failures else "passed" if tests else ""
-        text = escape(known.text)
+        text = prose(known.text)
         if place := report.elsewhere.get(known.id):
-            text += element("p", f"Tested outside this run: {escape(place)}", "quiet")
+            text += element("p", f"Tested outside this run: {prose(place)}", "quiet")
         rows.append(
             [
                 cell(f"<code>{escape(known.id)}</code>", kind),
@@ -206,7 +207,7 @@ def _requirements(report: Report) -> str:
 
 def _failure(result: Result) -> str:
     parts = [
-        f"<p>{escape(result.about)}</p>",
+        f"<p>{prose(result.about)}</p>",
         f"<p>Requirements: {escape(', '.join(result.requirements) or 'none')}</p>",
         f"<p>Again: <code>{escape(result.again)}</code></p>",
         f"<pre>{escape(result.reason)}</pre>",

@@ -16,7 +16,7 @@ MARKDOWN_START = "# Conformance\n\nSpec digest "
 def markdown(report: Report) -> str:
     """Return the report as Markdown."""
     verdict = verdict_of(report)
-    lines = [f"{MARKDOWN_START}`{the_spec().digest}`.", ""]
+    lines = [f"{MARKDOWN_START}`{the_spec().digest}`. {report.scope.origin.text}", ""]
     if report.core:
         lines.append(f"- {verdict.headline.text}")
     else:

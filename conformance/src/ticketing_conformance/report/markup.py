@@ -1,5 +1,6 @@
 """The style and the building blocks of the HTML pages, which load no other file."""
 
+import re
 from collections.abc import Sequence
 from html import escape
 
@@ -27,6 +28,13 @@ td a { color: inherit }
 .results { width: auto; min-width: 45% }
 .results td, .results th + th, .bytes td + td, .bytes th + th { text-align: right }
 .results td[colspan] { text-align: left }
+@media (width < 56rem) {
+  .results tr { display: grid; grid-template-columns: repeat(auto-fill, minmax(6.5rem, 1fr));
+    border-bottom: 1px solid var(--line); padding: .4rem 0 }
+  table.results { width: 100% }
+  table.results :is(td, th) { border: 0; padding: .1rem .2rem; text-align: left }
+  .results th, .results td[colspan] { grid-column: 1 / -1 }
+  .results th + th { display: none } }
 .bytes td { padding-block: .1rem }
 .bytes :is(td, th) { padding-inline: .4rem }
 .bytes td:first-child { overflow-wrap: anywhere; min-width: 12rem }
@@ -88,6 +96,11 @@ def page(title: str, body: str) -> str:
     )
 
 
+def prose(text: str) -> str:
+    """Return plain text as HTML, in which the parts between backticks are code."""
+    return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
+
+
 def element(tag: str, html: str, kind: str = "") -> str:
     """Return an element with this HTML in it, and with `kind` as its class."""
     return f'<{tag} class="{kind}">{html}</{tag}>' if kind else f"<{tag}>{html}</{tag}>"
@@ -115,4 +128,4 @@ def bullets(items: Sequence[str]) -> str:
 def folded(summary: str, html: str, *, is_open: bool = False) -> str:
     """Return HTML that a click on its summary shows or hides. The summary is plain text."""
     start = "<details open>" if is_open else "<details>"
-    return f"{start}<summary>{escape(summary)}</summary>{html}</details>"
+    return f"{start}<summary>{prose(summary)}</summary>{html}</details>"

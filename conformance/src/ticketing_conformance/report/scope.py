@@ -3,6 +3,7 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from ticketing_conformance.report.origin import Origin
 from ticketing_conformance.suites.golden import Transcript
 
 
@@ -28,6 +29,7 @@ class Scope:
     """Whether the project's own expectations say that the skipped checks can't apply."""
     options: str = ""
     """The harness's command-line arguments, quoted for a shell."""
+    origin: Origin = field(default_factory=Origin)
 
     def title(self, client: str) -> str:
         """Return a client's display name, in a form that can be part of a list."""
