@@ -23,6 +23,10 @@ constexpr bool needs_variable =
 static_assert(needs_variable<decltype(std::declval<Client>().try_acquire("k"))>);
 static_assert(needs_variable<decltype(std::declval<Client>().try_acquire_set({"k"}))>);
 
+// `if (std::optional ticket = client.try_acquire(key))` would wrap the result, and always be true.
+template <typename Result> constexpr bool can_be_wrapped = requires { std::optional(std::declval<Result>()); };
+static_assert(can_be_wrapped<Optional> && !can_be_wrapped<ticketing::OptionalTicket>);
+
 void take(Optional);
 void borrow(Optional &);
 
