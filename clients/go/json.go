@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// How events, tickets and inspections appear in JSON and in log/slog. A token is a string, because
+// How events and tickets appear in JSON and in log/slog. A token is a string, because
 // JavaScript and jq round a number of that size. A duration is a number of nanoseconds in JSON.
 
 func tokenAttr(token uint64) slog.Attr { return slog.String("Token", strconv.FormatUint(token, 10)) }
@@ -105,16 +105,9 @@ func (e Connected) MarshalJSON() ([]byte, error) { return marshalGroup(e.LogValu
 func (e Disconnected) MarshalJSON() ([]byte, error) { return marshalGroup(e.LogValue()) }
 
 // MarshalJSON returns the fields of LogValue.
-func (t *Ticket) MarshalJSON() ([]byte, error) { return marshalGroup(t.LogValue()) }
-
-// MarshalJSON returns the fields, also for encoding/json/v2, which refuses a bare duration.
-func (i Inspection) MarshalJSON() ([]byte, error) {
-	type fields Inspection
-	return json.Marshal(fields(i))
-}
-
-// MarshalJSON returns the fields, also for encoding/json/v2, which refuses a bare duration.
-func (h Holder) MarshalJSON() ([]byte, error) {
-	type fields Holder
-	return json.Marshal(fields(h))
+func (t *Ticket) MarshalJSON() ([]byte, error) {
+	if t == nil {
+		return []byte("null"), nil
+	}
+	return marshalGroup(t.LogValue())
 }

@@ -73,3 +73,24 @@ func TestATextLogHasKindsAndTokens(t *testing.T) {
 		t.Errorf("got %q, want it to end in %q", line.String(), want)
 	}
 }
+
+func TestAStructThatEmbedsAnInspectionOrAHolderKeepsItsOwnFields(t *testing.T) {
+	type status struct {
+		Key string
+		Inspection
+	}
+	type row struct {
+		Key string
+		Holder
+	}
+	for _, value := range []any{status{Key: "k"}, row{Key: "k"}} {
+		if text, err := json.Marshal(value); !strings.Contains(string(text), `"Key":"k"`) {
+			t.Errorf("%T: got %s, %v", value, text, err)
+		}
+	}
+}
+
+func TestAnEmbeddedNilTicketDoesNotPanicInJSON(t *testing.T) {
+	_, err := json.Marshal(struct{ *Ticket }{})
+	must(t, err)
+}
