@@ -202,6 +202,26 @@ def test_a_lock_has_a_token_notices_a_break_and_may_have_a_long_name(
     assert not any(reader.release() for reader in readers)
 
 
+def test_a_url_can_ask_for_no_prefix(
+    start: Start, server: ServerThread, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TICKETING_KEY_PREFIX", "app/")
+    with pytest.raises(tooz.ToozError, match="TICKETING_KEY_PREFIX"):
+        start(server.url)
+    assert start(f"{server.url}?key_prefix=").get_lock(b"k").acquire(blocking=False)
+
+
+def test_a_long_member_id_is_cut_without_a_warning(
+    server: ServerThread, caplog: pytest.LogCaptureFixture
+) -> None:
+    coordinator = coordination.get_coordinator(server.url, b"m" * 60)
+    coordinator.start()
+    with coordinator.get_lock(b"k"), ticketing.sync.connect(server.url) as client:
+        assert client.inspect("k").holders[0].name.endswith("m…")
+    coordinator.stop()
+    assert "too long" not in caplog.text
+
+
 def test_a_reader_enters_again_ahead_of_a_waiting_writer(
     start: Start, server: ServerThread
 ) -> None:
