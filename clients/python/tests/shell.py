@@ -32,7 +32,7 @@ PYTHON = Path(_LINKS.name, "python", *Path(sys.executable).parts[-2:])
 PYTHON.parents[1].symlink_to(Path(sys.executable).parents[1])
 TICKETING = f"{PYTHON} -m ticketing._cli"
 
-CTRL_C, CTRL_D, CTRL_Z = "\x03", "\x04", "\x1a"
+CTRL_C, CTRL_Z = "\x03", "\x1a"
 
 # Restore the default signal handlers. These signals are ignored if the tests were started in the
 # background or under `nohup`, and `ticketing run` would inherit that setting.

@@ -45,7 +45,6 @@ The card is the part of the handshake that is sent only to authenticated peers. 
 presented as the card of a relay, and as the bytes with which a leader answers a relay.
 """
 _CLUSTER = b"c" * 16
-_FILE_BYTES_MAX = 1 << 20
 
 
 class _Loop:

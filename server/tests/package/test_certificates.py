@@ -18,7 +18,6 @@ from ticketing_server.dispatcher.connections import LANGUAGES
 from tools.builds.environments import ROOT
 from tools.testing.code_blocks import code_blocks
 
-SECRET = "0123456789abcdef0123456789abcdef"
 KEYS = ("ca.key", "server.key", "client.key")
 CERTIFICATES = ("ca.pem", "server.pem", "client.pem")
 

@@ -15,13 +15,10 @@ from ticketing_server.protocol.auth import Secrets
 from ticketing_server.protocol.commands import RELEASE_KEYS
 from ticketing_server.protocol.session import Authority, Closing
 from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, SessionV3
-from ticketing_spec import load_spec
 from ticketing_spec.codec import fingerprint, mac
 
 from tests.dispatcher.dispatcher_driver import SECRET, Named
 from tests.protocol.frames_v3 import ENTROPY, SPEC_V3, replies, request
-
-SPEC = load_spec()
 
 
 def authority(*secrets: bytes) -> Authority:
