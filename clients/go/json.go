@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// How events and tickets appear in JSON and in log/slog. A token is a string, because
+// How events appear in JSON and in log/slog. A token is a string, because
 // JavaScript and jq round a number of that size. A duration is a number of nanoseconds in JSON.
 
 func tokenAttr(token uint64) slog.Attr { return slog.String("Token", strconv.FormatUint(token, 10)) }
@@ -74,15 +74,6 @@ func (e Disconnected) LogValue() slog.Value {
 	return eventValue(e, slog.String("Address", e.Address), slog.String("Reason", e.Reason))
 }
 
-// LogValue returns the ticket's Key, Keys, Token and Lease, and whether it is Lost.
-func (t *Ticket) LogValue() slog.Value {
-	if t == nil {
-		return slog.AnyValue(nil)
-	}
-	return slog.GroupValue(slog.String("Key", keyText(t.Key())), keysAttr(t.held.shownKeys), tokenAttr(t.Token()),
-		slog.Duration("Lease", t.Lease()), slog.Bool("Lost", t.Err() != nil))
-}
-
 // MarshalJSON returns the fields of LogValue.
 func (e Granted) MarshalJSON() ([]byte, error) { return marshalGroup(e.LogValue()) }
 
@@ -103,11 +94,3 @@ func (e Connected) MarshalJSON() ([]byte, error) { return marshalGroup(e.LogValu
 
 // MarshalJSON returns the fields of LogValue.
 func (e Disconnected) MarshalJSON() ([]byte, error) { return marshalGroup(e.LogValue()) }
-
-// MarshalJSON returns the fields of LogValue.
-func (t *Ticket) MarshalJSON() ([]byte, error) {
-	if t == nil {
-		return []byte("null"), nil
-	}
-	return marshalGroup(t.LogValue())
-}

@@ -12,7 +12,6 @@ import (
 func TestJSONHasKindsAndTokensAsStrings(t *testing.T) {
 	const token = `"Token":"1800000000000000001"`
 	keys := []string{"k", "\xff"}
-	ticket, _ := FakeTicket(firstFakeToken, keys...)
 	for _, c := range []struct {
 		value any
 		want  string
@@ -24,8 +23,6 @@ func TestJSONHasKindsAndTokensAsStrings(t *testing.T) {
 		{Lost{keys, firstFakeToken, LostClosed}, `{"Keys":["k","ff"],"Kind":"lost","Reason":"closed",` + token + `}`},
 		{Connected{"a:1"}, `{"Address":"a:1","Kind":"connected"}`},
 		{Disconnected{"a:1", "cut"}, `{"Address":"a:1","Kind":"disconnected","Reason":"cut"}`},
-		{ticket, `{"Key":"k","Keys":["k","ff"],"Lease":30000000000,"Lost":false,` + token + `}`},
-		{(*Ticket)(nil), `null`},
 		{Holder{Token: firstFakeToken}, `{"Label":"","Limit":0,"Name":"","Remaining":0,"Shared":false,` + token + `}`},
 		{Inspection{PausedFor: 5}, `{"HolderCount":0,"Holders":null,"PausedFor":5,"WaiterCount":0}`},
 	} {
@@ -65,16 +62,15 @@ func TestEventsAndInspectionsCanBeReadBackFromJSON(t *testing.T) {
 }
 
 func TestATextLogHasKindsAndTokens(t *testing.T) {
-	ticket, _ := FakeTicket(7, "k")
 	var line strings.Builder
-	slog.New(slog.NewTextHandler(&line, nil)).Info("", "e", Granted{[]string{"k"}, 7, 5}, "t", ticket)
-	const want = "e.Kind=granted e.Keys=[k] e.Token=7 e.Waited=5ns t.Key=k t.Keys=[k] t.Token=7 t.Lease=30s t.Lost=false\n"
+	slog.New(slog.NewTextHandler(&line, nil)).Info("", "e", Granted{[]string{"k"}, 7, 5})
+	const want = "e.Kind=granted e.Keys=[k] e.Token=7 e.Waited=5ns\n"
 	if !strings.HasSuffix(line.String(), want) {
 		t.Errorf("got %q, want it to end in %q", line.String(), want)
 	}
 }
 
-func TestAStructThatEmbedsAnInspectionOrAHolderKeepsItsOwnFields(t *testing.T) {
+func TestAStructThatEmbedsATicketOrAnInspectionKeepsItsOwnFields(t *testing.T) {
 	type status struct {
 		Key string
 		Inspection
@@ -83,14 +79,13 @@ func TestAStructThatEmbedsAnInspectionOrAHolderKeepsItsOwnFields(t *testing.T) {
 		Key string
 		Holder
 	}
-	for _, value := range []any{status{Key: "k"}, row{Key: "k"}} {
+	type job struct {
+		Key string
+		*Ticket
+	}
+	for _, value := range []any{status{Key: "k"}, row{Key: "k"}, job{Key: "k"}} {
 		if text, err := json.Marshal(value); !strings.Contains(string(text), `"Key":"k"`) {
 			t.Errorf("%T: got %s, %v", value, text, err)
 		}
 	}
-}
-
-func TestAnEmbeddedNilTicketDoesNotPanicInJSON(t *testing.T) {
-	_, err := json.Marshal(struct{ *Ticket }{})
-	must(t, err)
 }
