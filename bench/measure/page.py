@@ -5,7 +5,7 @@ import json
 import re
 import textwrap
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from operator import itemgetter
 from pathlib import Path
 
@@ -95,37 +95,19 @@ def _rough(value: float, rounding: str = decimal.ROUND_HALF_UP) -> str:
 
 
 def headline(results: Sequence[Result]) -> list[str]:
-    """Return the README's chart and claims. Their wording holds whichever side is ahead."""
+    """Return the README's chart, and a claim for each kind of load."""
     rows = {result.figure.name: result for result in results}
 
-    def times(row: Result) -> str:
-        if row.ratio.ties_with(1):
-            return "about as fast"
-        return f"{_rough(row.side(OURS).median / row.side(row.peer).median)} times as fast"
-
-    def leads(many: Result, lone: Result) -> str:
-        return f"{times(many)} with 64 callers, and {times(lone)} with one"
-
-    def charted_beside_etcd(load: str) -> Result:
-        row = rows[table.EVERYDAY]
-        return Result(replace(row.figure, peer="etcd", value=itemgetter(load)), row.rounds)
-
-    def longest_wait(system: str) -> str:
-        return _rough(rows[table.EVERYDAY].side(system, itemgetter(LONGEST_WAIT)).median)
+    def everyday(measure: str) -> str:
+        return _rough(rows[table.EVERYDAY].side(OURS, itemgetter(measure)).median)
 
     rate = _rough(rows["steady-0"].side(OURS).median)
     mb = _rough(rows["steady-0"].side(OURS, itemgetter("mb")).most, decimal.ROUND_CEILING)
-    many, lone = charted_beside_etcd("64 callers"), charted_beside_etcd("1 caller")
-    on_slower_disk = leads(rows["ticketingd-cluster-slow-64"], rows["ticketingd-cluster-slow-1"])
     claims = (
-        "Ordinary callers wait for each reply. If 64 of them each lock their own key, three nodes"
-        f" serve about {_rough(many.side(OURS).median)} pairs of lock and unlock a second."
-        " A pair is two requests.",
-        f"Compared with etcd, three nodes are {leads(many, lone)}. If each sync takes 2 ms longer,"
-        f" as on a cloud disk, they are {on_slower_disk}.",
-        "If eight callers compete for one key on three nodes, the longest wait is about"
-        f" {longest_wait(OURS)} ms, with ZooKeeper about {longest_wait('zookeeper')} ms, and with"
-        f" etcd about {longest_wait('etcd')} ms.",
+        "If 64 callers each lock their own key and wait for each reply, three nodes serve about"
+        f" {everyday('64 callers')} pairs of lock and unlock a second. A pair is two requests.",
+        "If eight callers compete for one key, the longest wait is about"
+        f" {everyday(LONGEST_WAIT)} ms.",
         "Pipelining is a different load. With 3,200 requests in flight and an otherwise empty"
         f" table, three nodes serve about {rate} requests a second, and each uses at most"
         f" {mb} MB of memory.",

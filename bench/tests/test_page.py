@@ -89,8 +89,7 @@ def test_one_run_fills_the_page_the_claims_and_the_chart(root: Path) -> None:
     assert "- cpu: model 4\n" in benchmarks
     assert "| goal |" not in benchmarks
     claims = " ".join(readme.split())
-    assert "about 2.0 ms, with ZooKeeper about 8.0 ms, and with etcd about 8.0 ms." in claims
-    assert "three nodes are 4.0 times as fast with 64 callers" in claims
+    assert "the longest wait is about 2.0 ms." in claims
     assert claims.index("serve about 4,000 pairs of lock and unlock") < claims.index("Pipelining")
     assert "serve about 4,000 requests a second, and each uses at most 0.25 MB" in claims
     assert chart.count(">4,000<") == 3
@@ -100,29 +99,6 @@ def test_the_claims_are_rounded_but_never_understate_the_memory(root: Path) -> N
     page.publish([save(root / "odd.json", 8.26)], root)
     claims = " ".join(texts(root)[1].split())
     assert "serve about 8,300 requests a second, and each uses at most 0.13 MB" in claims
-
-
-def test_the_claims_give_the_lead_on_the_slower_disk(root: Path) -> None:
-    slower = save(root / "slow.json", 1.5, "ticketingd-cluster-slow-1")
-    page.publish([root / "four.json", slower], root)
-    claims = " ".join(texts(root)[1].split())
-    assert "disk, they are 4.0 times as fast with 64 callers, and 1.5 times as fast with" in claims
-
-
-def test_the_claims_call_a_tie_a_tie(root: Path) -> None:
-    page.publish([save(root / "one.json", 1)], root)
-    claims = " ".join(texts(root)[1].split())
-    assert "are about as fast with 64 callers, and about as fast with one." in claims
-
-
-def test_the_claims_about_etcd_come_from_the_chart(root: Path) -> None:
-    run = json.loads((root / "four.json").read_text())
-    rounds = {figure["name"]: figure["rounds"][0] for figure in run["figures"]}
-    rounds["everyday"]["etcd"] |= {"64 callers": 500, "1 caller": 800}
-    (root / "mixed.json").write_text(json.dumps(run))
-    page.publish([root / "mixed.json"], root)
-    claims = " ".join(texts(root)[1].split())
-    assert "8.0 times as fast with 64 callers, and 5.0 times as fast with one." in claims
 
 
 def test_a_new_run_leaves_nothing_of_the_old_one(root: Path) -> None:

@@ -13,12 +13,7 @@ from ticketing_conformance.adapters.languages import ROOT_DIR, Language, load_la
 
 PAGE = ROOT_DIR / "README.md"
 _PART = re.compile(r"(<!-- languages: .*? -->\n)(.*?)(<!-- end of languages -->)", re.DOTALL)
-COLUMNS = {
-    "blocking": "sync",
-    "asynchronous": "async",
-    "client certificates": "mtls",
-    "Unix sockets": "unix",
-}
+COLUMNS = {"blocking": "sync", "asynchronous": "async"}
 """Maps each column heading to its feature name in adapters.toml."""
 
 
