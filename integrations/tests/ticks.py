@@ -208,7 +208,7 @@ class _Trial:
     def locks(self) -> list[dict[str, Any]]:
         """Return the tickets, except Spring Boot's claims, which block no later tick."""
         listed = self.status()["tickets_listed"]
-        return [one for one in listed if "/Main.report@" not in one["keys"][0]]
+        return [one for one in listed if "/main.report@" not in one["keys"][0]]
 
     def note(self, event: str) -> float:
         now = time.time()

@@ -5,6 +5,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import io.github.ticketingproject.boot.TicketingAutoConfiguration;
 import io.github.ticketingproject.shedlock.TicketingLockProvider;
 import io.github.ticketingproject.testing.FakeClient;
+import java.time.Duration;
 import java.time.Instant;
 import java.time.InstantSource;
 import java.time.ZoneOffset;
@@ -72,6 +73,28 @@ class SpringTicksTest {
         }
     }
 
+    /** Java gives this class a bridge to the method that it inherits. */
+    public static class PublicReport extends Report {}
+
+    /** Spring gives this class a proxy of its interface. */
+    static class RunnableReport extends Report implements Runnable {}
+
+    static class NamedReport extends Report {
+        public void run(String name) {
+            runs.keys().add(name);
+        }
+    }
+
+    static class Caller {
+        @Autowired NamedReport report;
+
+        @Scheduled(cron = HOURLY)
+        public void run() {
+            report.run("overload");
+            report.run();
+        }
+    }
+
     /** An instance that has started at 00:30, and whose one task runs when the test says so. */
     @SuppressWarnings("serial")
     private final class Instance extends ThreadPoolTaskScheduler {
@@ -83,12 +106,18 @@ class SpringTicksTest {
         private Instant due;
 
         Instance(Class<?> job) {
+            this(job, "job");
+        }
+
+        Instance(Class<?> job, String name, Class<?>... others) {
             var context = new AnnotationConfigApplicationContext();
             contexts.add(context);
             context.getBeanFactory().registerSingleton("client", client);
             context.getBeanFactory().registerSingleton("runs", runs);
             context.getBeanFactory().registerSingleton("taskScheduler", this);
-            context.register(Application.class, job, TicketingAutoConfiguration.class);
+            context.register(Application.class, TicketingAutoConfiguration.class);
+            context.registerBean(name, job);
+            List.of(others).forEach(context::registerBean);
             context.refresh();
         }
 
@@ -122,7 +151,8 @@ class SpringTicksTest {
     }
 
     @ParameterizedTest
-    @ValueSource(classes = {Report.class, AsyncReport.class})
+    @ValueSource(
+            classes = {Report.class, AsyncReport.class, PublicReport.class, RunnableReport.class})
     void anInstanceThatIsLateSkipsATickThatHasRun(Class<?> job) {
         Instance first = new Instance(job);
         Instance second = new Instance(job);
@@ -161,8 +191,47 @@ class SpringTicksTest {
     }
 
     @Test
+    void aCallFromAScheduledMethodOfTheSameNameHasNoTick() {
+        Instance first = new Instance(NamedReport.class, "job", Caller.class);
+        Instance second = new Instance(NamedReport.class, "job", Caller.class);
+        assertThat(first.task).hasToString(Caller.class.getName() + ".run");
+        first.fireAt("01:00:00");
+        second.fireAt("01:00:01");
+        assertThat(runs.keys()).containsExactly("overload", "report", "overload", "report");
+    }
+
+    @Test
+    void eachBeanOfAClassHasItsOwnTicks() {
+        new Instance(Report.class, "europe").fireAt("01:00:00");
+        new Instance(Report.class, "asia").fireAt("01:00:00");
+        assertThat(runs.keys()).hasSize(2);
+    }
+
+    @Test
+    void aJobRunsIfItsTicksKeyIsRefused() throws Exception {
+        try (TestServer server = new TestServer();
+                TicketingClient own = server.client().keyPrefix("p".repeat(100)).build();
+                Warnings warnings = new Warnings("job.run")) {
+            client = own;
+            Instance instance = new Instance(Report.class);
+            instance.fireAt("01:00:00");
+            instance.fireAt("02:00:00");
+            assertThat(runs.keys()).hasSize(2);
+            assertThat(warnings.lines).singleElement().asString().contains("shorter name");
+        }
+    }
+
+    @Test
+    void aShutdownDoesNotWaitForAClaim() throws Exception {
+        try (var provider = new TicketingLockProvider(client)) {
+            provider.claim("tick", Duration.ofSeconds(5));
+        }
+        assertThat(client.inspect("tick").holderCount()).isOne();
+    }
+
+    @Test
     void aSkippedTickLeavesNoMinimumHold() throws Exception {
-        client.acquire("report/HeldReport.run@2030-01-01T01:00:00Z");
+        client.acquire("report/job.run@2030-01-01T01:00:00Z");
         new Instance(HeldReport.class).fireAt("01:59:30");
         assertThat(runs.keys()).isEmpty();
         assertThat(client.inspect("report").holderCount()).isZero();

@@ -31,19 +31,21 @@ final class OncePerTick {
     private static final Duration CLOCK_MARGIN = Duration.ofSeconds(5);
 
     private final TicketingLockProvider provider;
-    private final String method;
+    private final Method method;
     private final String job;
 
     /** This begins as the servers' default limit. */
     private volatile Duration longestLease = Duration.ofDays(1);
 
+    private volatile boolean isRefused;
+
     /** The latest tick that this instance has claimed, and which a retry may run again. */
     private volatile Tick claimed;
 
-    OncePerTick(TicketingLockProvider provider, Class<?> type, Method method) {
+    OncePerTick(TicketingLockProvider provider, String bean, Method method) {
         this.provider = provider;
-        this.method = method.getName();
-        job = type.getSimpleName() + "." + this.method; // Jobs may share a lock's name.
+        this.method = method;
+        job = bean + "." + method.getName(); // Jobs may share a lock's name.
     }
 
     void addTo(Advised proxy, int lockIndex) {
@@ -53,14 +55,15 @@ final class OncePerTick {
 
     private Advisor advisor(MethodInterceptor advice) {
         var advisor = new NameMatchMethodPointcutAdvisor(advice);
-        advisor.setMappedName(method);
+        advisor.setMappedName(method.getName());
         return advisor;
     }
 
     /** The call carries its tick, because {@code @Async} continues it on another thread. */
     private Object attachTick(MethodInvocation call) throws Throwable {
         Tick tick = Tick.CURRENT.isBound() ? Tick.CURRENT.get() : null;
-        if (tick == null || !tick.task().endsWith("." + method)) {
+        // A proxy of an interface is scheduled with that interface's method.
+        if (tick == null || !(tick.belongsTo(method) || tick.belongsTo(call.getMethod()))) {
             return call.proceed();
         }
         ((ProxyMethodInvocation) call).setUserAttribute(ATTRIBUTE, tick);
@@ -70,7 +73,8 @@ final class OncePerTick {
 
     private Object runOnce(MethodInvocation call) throws Throwable {
         if (((ProxyMethodInvocation) call).getUserAttribute(ATTRIBUTE) instanceof Tick tick
-                && tick != claimed) {
+                && tick != claimed
+                && !isRefused) {
             Ticket lock = TicketingLockProvider.currentTicket();
             if (!claim(tick.latest(), lock)) {
                 // This ends lockAtLeastFor, which could otherwise block the next tick.
@@ -82,24 +86,48 @@ final class OncePerTick {
         return call.proceed();
     }
 
+    /** Returns whether to run. A job whose claim is not allowed still has its lock, so it runs. */
     private boolean claim(Tick tick, Ticket lock) {
         String key = lock.key() + "/" + job + "@" + tick.time();
         Duration lease = Collections.min(List.of(tick.left().plus(CLOCK_MARGIN), longestLease));
         try {
-            return provider.claim(key, lease);
+            return claimOrShorten(key, lease, lock.lease());
         } catch (LockException e) {
-            if (!(e.getCause() instanceof TicketingException refusal)
-                    || refusal.kind() != Kind.INVALID_ARGUMENT
-                    || lease.compareTo(lock.lease()) <= 0) {
+            if (!isCausedBy(e, Kind.INVALID_ARGUMENT) && !isCausedBy(e, Kind.AUTH)) {
                 throw e;
             }
-            longestLease = lock.lease();
-            String text =
-                    "%s. An instance that is later than lockAtMostFor can now repeat a tick of %s."
-                            + " To prevent that, raise the server's --max-lease";
-            System.getLogger("io.github.ticketingproject.boot")
-                    .log(Level.WARNING, text.formatted(e.getMessage(), job));
-            return provider.claim(key, longestLease);
+            isRefused = true;
+            warn(
+                    "%s. An instance that is late can now repeat a tick of %s. To prevent that,"
+                            + " give the lock, the bean or the method a shorter name",
+                    e);
+            return true;
         }
+    }
+
+    private boolean claimOrShorten(String key, Duration lease, Duration allowed) {
+        try {
+            return provider.claim(key, lease);
+        } catch (LockException e) {
+            if (!isCausedBy(e, Kind.INVALID_ARGUMENT) || lease.compareTo(allowed) <= 0) {
+                throw e;
+            }
+            boolean isClaimed = provider.claim(key, allowed);
+            longestLease = allowed;
+            warn(
+                    "%s. An instance that is later than lockAtMostFor can now repeat a tick of %s."
+                            + " To prevent that, raise the server's --max-lease",
+                    e);
+            return isClaimed;
+        }
+    }
+
+    private static boolean isCausedBy(LockException error, Kind kind) {
+        return error.getCause() instanceof TicketingException cause && cause.kind() == kind;
+    }
+
+    private void warn(String text, LockException error) {
+        System.getLogger("io.github.ticketingproject.boot")
+                .log(Level.WARNING, text.formatted(error.getMessage(), job));
     }
 }

@@ -1,5 +1,6 @@
 package io.github.ticketingproject.boot;
 
+import java.lang.reflect.Method;
 import java.time.Clock;
 import java.time.Duration;
 import java.time.Instant;
@@ -9,11 +10,15 @@ import org.springframework.scheduling.support.SimpleTriggerContext;
 /**
  * A time at which a cron task is due.
  *
- * @param task the task's description, which ends with the name of its method
+ * @param task the task's description, which is the full name of its method
  */
 record Tick(String task, Trigger cron, Clock clock, Instant time) {
     /** The tick that the scheduler is running on this thread. */
     static final ScopedValue<Tick> CURRENT = ScopedValue.newInstance();
+
+    boolean belongsTo(Method method) {
+        return task.equals(method.getDeclaringClass().getName() + "." + method.getName());
+    }
 
     /** Returns the latest tick that is due. Spring drops those that pass while a task is late. */
     Tick latest() {
