@@ -20,7 +20,7 @@ LAYERS = {
         "backend settings",
         "failure",
     ),
-    "driver": ("reloading", "clients http", "core", "node", "os"),
+    "driver": ("start", "server", "reloading", "clients http", "core", "node", "os"),
     "driver/clients": ("pace queues",),
     "driver/http": ("admin web", "console"),
     "driver/node": (

@@ -30,7 +30,7 @@ def test_a_slow_followers_backlog_is_bounded_and_it_catches_up(
     slow, term = leader.followers()[0], leader.node.raft.term
     peered, _ = leader.welcome()
     with monkeypatch.context() as patch:
-        patch.setattr(slow.node, "_may_apply", lambda: False)
+        patch.setattr(slow.node._turns, "_may_apply", lambda: False)
         for batch in range(200):
             keys = [b"%0100d" % (batch * 10 + n) for n in range(10)]
             fields = [

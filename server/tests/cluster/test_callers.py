@@ -115,4 +115,4 @@ def test_the_server_stops_waiting_for_callers_that_have_become_slow(node_kind: P
     load.run(30, think_ns)
     assert min(load.run(20, think_ns)) == SYNC_NS
     if node_kind is PYTHON:
-        assert not load.host.node._callers.are_closed_loop
+        assert not load.host.node._turns._callers.are_closed_loop

@@ -1,7 +1,7 @@
 """Tests how much input a node accepts at once, and what it does when its disk is full."""
 
 import pytest
-from ticketing_server.cluster import node, proposals
+from ticketing_server.cluster import proposals
 from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX
 from ticketing_server.cluster.serving import OUTSTANDING_MAX
 from ticketing_server.protocol import constants_gen as c
@@ -373,7 +373,7 @@ def test_a_long_log_is_applied_in_bounded_turns(
     node_kind: Program, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A restarted node that replayed its whole log at once wouldn't answer its peers meanwhile."""
-    monkeypatch.setattr(node, "APPLIED_WORK_MAX", 1_000)
+    monkeypatch.setattr("ticketing_server.cluster.node.turns.APPLIED_WORK_MAX", 1_000)
     network, host = idle_durable_server(node_kind)
     peered, _ = host.welcome(client=1)
     network.settle()

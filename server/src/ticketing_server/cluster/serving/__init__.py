@@ -8,49 +8,50 @@ leader changes, and is served whenever the node is the leader.
 A drain leaves the connections of version 4 or 5 attached in the lock table, as a crash does, so the
 next term holds their waiters' places. Any entry could still grant them a key. They therefore stay
 open until everything queued has been applied, and the node proposes nothing after that.
+
+A request goes from `feed` into `queue`, unless `refusals` or `overload` answers it. `apply` adds
+its reply to `replies`. `leader` tells the clients about a change of leader.
 """
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from ticketing_server.cluster import overload
 from ticketing_server.cluster.leadership import ALONE, NOBODY, UNKNOWN_SLOT, LeaderInfo, Leadership
 from ticketing_server.cluster.proposals import Proposed
 from ticketing_server.cluster.redirects import RETURNING_NS, Redirects
 from ticketing_server.cluster.relaying import SOCKETS_PER_RELAY, host_of
 from ticketing_server.cluster.replica import Replica
+from ticketing_server.cluster.serving.leader import LeaderNews
+from ticketing_server.cluster.serving.overload import Overload
+from ticketing_server.cluster.serving.refusals import Refusals
+from ticketing_server.cluster.serving.replies import PendingReplies
 from ticketing_server.cluster.turn_queue import TurnQueue
 from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.base import PART_BYTES, SECOND, BaseDispatcher, new_output
 from ticketing_server.dispatcher.connections import ENDING, Connection, named
 from ticketing_server.dispatcher.interface import Counters, Output
-from ticketing_server.dispatcher.load import Load, load_of
+from ticketing_server.dispatcher.load import Load as Load
+from ticketing_server.dispatcher.load import load_of as load_of
 from ticketing_server.dispatcher.queries import counters
 from ticketing_server.dispatcher.totals import Totals
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import SHARING_VERSION, Limits
-from ticketing_server.protocol.session import STANDALONE, ModeAndSlot, Parsed, SessionFactory
-from ticketing_server.protocol.wire import Command
+from ticketing_server.protocol.session import STANDALONE, ModeAndSlot, SessionFactory
+from ticketing_server.protocol.session import Parsed as Parsed
+from ticketing_server.protocol.wire import Command as Command
 from ticketing_server.raft.messages import Entry
 from ticketing_server.table import batches
 from ticketing_server.table.interface import Replies
 from ticketing_server.table.link import Link
 
-_NOT_LEADING = "this node does not lead; nothing was done"
-_UPGRADE_PENDING = (
-    "limits and inspect need every node of the cluster to be upgraded and connected; nothing was"
-    " done"
-)
 _CLIENT_RETURNS = (
     f"a client has come back for {RETURNING_NS // SECOND} s, so it probably can't reach the leader;"
     " check the leader's firewall and --advertise address, or choose another leader with"
     " ticketing-admin transfer"
 )
-DISK_FULL = "the disk is full"
-LOG_GONE = "the data directory is gone"
 _VERSION_3 = 3
 OUTSTANDING_MAX = 128
 """The maximum number of pending requests per client.
@@ -101,10 +102,9 @@ class Serving(BaseDispatcher):
         self._leadership = leadership
         self.totals = Totals(replica.table)
         self.install(replica)
-        self.leader_info = ALONE if self._is_standalone else NOBODY
         self._advertised_id = b""
-        self._last_logged_leader = (NOBODY.slot, 0)
-        """The slot and term of the last leader that this node reported in its event log."""
+        self.leader_info = ALONE if self._is_standalone else NOBODY
+        self._news = LeaderNews(self.connections, self._send_raw, self._close_with, self._event)
         self.leading_term = 0
         """The term in which this node is the leader, or 0 if it isn't the leader."""
         self.term_version = settings.table_version
@@ -112,23 +112,15 @@ class Serving(BaseDispatcher):
 
         A standalone server queues requests even before its term has begun.
         """
-        self._is_disk_full = False
-        self.full_cause = DISK_FULL
-        """Why the log last couldn't grow. That also explains `only_ends_leases`."""
-        self.only_ends_leases = False
-        """Whether the log may grow, but by no requests. See `Snapshots.needs_smaller_table`."""
-        self._has_too_many_keys = False
-        """Whether `check_held_keys` last found more held keys than their limit allows."""
-        self._overloaded: Counter[tuple[str, str]] = Counter()
-        """The requests that `_refuse_overload` has kept from the table, by op and result."""
+        self._refusals = Refusals(
+            self.connections, self._with_output, self.errors, is_standalone=self._is_standalone
+        )
+        self._overload = Overload(self)
         self.redirects = Redirects()
         self.queue = TurnQueue()
         self._is_drained = False
         """Whether the node is draining, and has applied all that it will propose."""
-        self._replies: Replies = []
-        self._unanswered: set[int] = set()
-        """The connections that were not being read at the last check, and got no reply since."""
-        self._signs_of_life_ns = 0
+        self._replies = PendingReplies()
         self._advertise(self.leader_info)
 
     # Called by the node
@@ -137,6 +129,16 @@ class Serving(BaseDispatcher):
     def limits(self) -> Limits:
         """The limits with which this node begins a term."""
         return self._limits
+
+    @property
+    def full_cause(self) -> str:
+        """Why the log last couldn't grow. That also explains `only_ends_leases`."""
+        return self._refusals.full_cause
+
+    @property
+    def only_ends_leases(self) -> bool:
+        """Whether the log may grow, but by no requests. See `Snapshots.needs_smaller_table`."""
+        return self._refusals.only_ends_leases
 
     def install(self, replica: Replica) -> None:
         """Serve from this replica, which comes from a snapshot."""
@@ -155,21 +157,21 @@ class Serving(BaseDispatcher):
 
         `unsynced` has the requests that were proposed, but will never reach the disk.
         """
-        refused_all = self._refuses_all
-        self._is_disk_full = is_full
+        refused_all = self._refusals.refuses_all
+        self._refusals.is_disk_full = is_full
         if is_full:
-            self.full_cause = cause
+            self._refusals.full_cause = cause
         self._refuse_or_resume(refused_all, unsynced)
 
     def set_only_ends_leases(self, only_ends_leases: bool) -> None:
         """Begin or cease to refuse all requests although the log can grow."""
-        if only_ends_leases != self.only_ends_leases:
-            refused_all = self._refuses_all
-            self.only_ends_leases = only_ends_leases
+        if only_ends_leases != self._refusals.only_ends_leases:
+            refused_all = self._refusals.refuses_all
+            self._refusals.only_ends_leases = only_ends_leases
             self._refuse_or_resume(refused_all, ())
 
     def _refuse_or_resume(self, refused_all: bool, unsynced: Iterable[batches.TurnRun]) -> None:
-        if refused_all and not self._refuses_all:
+        if refused_all and not self._refusals.refuses_all:
             if self.draining:
                 # The drain has closed its connections without waiting for these commands.
                 self.queue.clear()
@@ -181,16 +183,8 @@ class Serving(BaseDispatcher):
                 is_older = connection.peer.protocol == _VERSION_3
                 if self._is_standalone or (self.leading_term and is_older):
                     self._serve(connection, link)
-        elif self._refuses_all:
-            runs = [*unsynced]
-            self.queue.applied(runs)
-            runs += self.queue
-            self.queue.clear()
-            self._refuse_runs(runs)
-
-    @property
-    def _refuses_all(self) -> bool:
-        return self.only_ends_leases or (self._is_disk_full and self._is_standalone)
+        elif self._refusals.refuses_all:
+            self._refusals.refuse_queued(self.queue, unsynced)
 
     def prepare_turn(self, now_ns: int) -> None:
         """Handle the connections' timers, and any change of leader."""
@@ -200,8 +194,9 @@ class Serving(BaseDispatcher):
 
     def apply(self, entry: Entry, proposed: Proposed) -> Replies:
         """Apply an entry that came from `queue`, and return the replies that it causes."""
-        before = len(self._replies)
-        self._replica.apply(entry, proposed.runs, self._replies)
+        replies = self._replies.applied
+        before = len(replies)
+        self._replica.apply(entry, proposed.runs, replies)
         self.queue.applied(proposed.runs)
         if self.late:
             self.late.difference_update(run.link.number for run in proposed.runs)
@@ -212,7 +207,7 @@ class Serving(BaseDispatcher):
         for number, frame in self.table.take_refused():
             self._close_refused(number, frame)
         self._name_events()
-        return self._replies[before:]
+        return replies[before:]
 
     def take_outputs(
         self, now_ns: int, cluster_time_ns: int, *, is_drained: bool
@@ -220,17 +215,19 @@ class Serving(BaseDispatcher):
         """Return the turn's output, and when the next connection's timer is due, or `NEVER`."""
         self._is_drained = is_drained
         self.now_ns = cluster_time_ns
-        replies = self._take_replies() if self._replies else []
-        if now_ns >= self._signs_of_life_ns:
-            self._send_signs_of_life(now_ns)
+        replies = self._replies.take() if self._replies.applied else []
+        if now_ns >= self._replies.check_at_ns:
+            self._replies.check_at_ns = now_ns + self._authority.keepalive_s * SECOND // 2
+            for connection in self._replies.still_unanswered(self._unread_connections()):
+                self._send_raw(connection, wire.SIGN_OF_LIFE)
         return self._outputs(replies), self._timers.earliest_ns
 
     # Input
 
     def feed(self, connection: int, data: bytes, now_ns: int) -> None:
         """Queue requests without the session's help if the table can; see `Dispatcher.feed`."""
-        fed = None if self._may_refuse_overload() else self._direct.get(connection)
-        is_full = self._is_disk_full or self.only_ends_leases
+        fed = None if self._overload.may_refuse() else self._direct.get(connection)
+        is_full = self._refusals.is_disk_full or self._refusals.only_ends_leases
         if fed is not None and fed.link is not None and not is_full:
             session = fed.session
             whole = session.rest + data
@@ -251,13 +248,13 @@ class Serving(BaseDispatcher):
     def _receive(self, fed: Connection, link: Link, data: bytes) -> None:
         taken = fed.session.take(data, fed.out)
         if fed.serves and self.term_version < SHARING_VERSION:
-            taken = self._refuse_sharing(fed, taken)
-        if fed.serves and self._may_refuse_overload():
-            taken = self._refuse_overload(fed, link, taken)
+            taken = self._refusals.refuse_sharing(fed, taken)
+        if fed.serves and self._overload.may_refuse():
+            taken = self._overload.refuse(fed, link, taken)
         commands = taken.commands
         if commands:
-            if not fed.serves or self._refuses_all:
-                self._refuse_requests(fed, commands)
+            if not fed.serves or self._refusals.refuses_all:
+                self._refusals.refuse(fed, commands)
             elif fed.peer.protocol == _VERSION_3:
                 self.queue.add(batches.commands_of_version_3(link, commands))
             else:
@@ -267,74 +264,29 @@ class Serving(BaseDispatcher):
         if taken.closing is not None:
             self._close(fed, taken.closing)
 
-    def _refuse_sharing(self, connection: Connection, taken: Parsed) -> Parsed:
-        """Answer the requests that old nodes couldn't read from the log, and return the others."""
-        refused = {
-            place: request_id
-            for place, (op, request_id, _, _) in enumerate(taken.commands)
-            if op in wire.SHARING_OPS
-        }
-        if not refused:
-            return taken
-        code = c.ERROR_UPGRADE_PENDING
-        self.errors[code] += len(refused)
-        connection.out += [wire.error(code, _UPGRADE_PENDING, each) for each in refused.values()]
-        return taken.without(refused)
-
     def check_held_keys(self) -> None:
-        """Refuse requests for sets with new keys for as long as too many keys are held.
-
-        The table grants a waiting set even at its limit, so a client could hold any number of keys
-        by waiting for them. The driver calls this method regularly if memory is limited.
-        """
-        table = self.table
-        self._has_too_many_keys = (
-            self._has_current_table() and table.held_keys > table.limits.held_keys
-        )
+        """See `Overload.check_held_keys`. The driver calls this regularly if memory is limited."""
+        self._overload.check_held_keys()
 
     def end_minute(self) -> None:
         """See `Dispatcher.end_minute`."""
-        if self._has_current_table():
+        if self.has_current_table():
             super().end_minute()
         else:
             self.table.end_minute(self.now_ns)
             self.table.forget_events()
 
-    def _has_current_table(self) -> bool:
+    def has_current_table(self) -> bool:
+        """Return whether this node leads, and its table has reached its term."""
         return 0 < self.leading_term == self._replica.term
 
-    def _load(self) -> Load:
-        return load_of(self.table, self._limits) if self._has_current_table() else Load.LIGHT
-
-    def _may_refuse_overload(self) -> bool:
-        if self._has_too_many_keys:
-            return True
-        return self._limits.weight is not None and self._load() is not Load.LIGHT
-
-    def _refuse_overload(self, connection: Connection, link: Link, taken: Parsed) -> Parsed:
-        """Answer the requests that would add too much to the table, and return the others."""
-        if self._has_too_many_keys:
-            self.check_held_keys()
-        load, has_too_many_keys = self._load(), self._has_too_many_keys
-        refused = {
-            place: command
-            for place, command in enumerate(taken.commands)
-            if overload.adds_too_much(self.table, link, command, load, has_too_many_keys)
-        }
-        if not refused:
-            return taken
-        if load is Load.CROWDED:
-            self._event("limit_reached", resource="waiters", limit=self.table.all_waiters)
-        else:
-            limit = min(self.table.limits.held_keys, self.table.held_keys)
-            self._event("limit_reached", resource="held_keys", limit=limit)
-        for op, request_id, _, _ in refused.values():
-            self._overloaded[overload.OP_NAMES[op], "overloaded"] += 1
-            connection.out.append(wire.OVERLOADED + request_id)
-        return taken.without(refused)
-
     def _force_release(self, token: bytes, key: bytes) -> bool:
-        if not self.leading_term or self._is_disk_full or self.only_ends_leases or self.draining:
+        if (
+            not self.leading_term
+            or self._refusals.is_disk_full
+            or self._refusals.only_ends_leases
+            or self.draining
+        ):
             return False
         self.queue.add(batches.force_release(token, key))
         return True
@@ -343,7 +295,7 @@ class Serving(BaseDispatcher):
         """See `Dispatcher.counters`."""
         counted = counters(self, self.totals.counts())
         requests = Counter(counted.requests)
-        requests.update(self._overloaded)
+        requests.update(self._overload.refused)
         return replace(counted, requests=requests)
 
     def keep_alive(self, connection: int, now_ns: int) -> bool:
@@ -362,32 +314,14 @@ class Serving(BaseDispatcher):
         This method ignores the work budget, because `TurnQueue` enforces it.
         """
         asking = self.connections.get(connection)
-        if asking is None or asking.link is None or self._refuses_all:
+        if asking is None or asking.link is None or self._refusals.refuses_all:
             return PART_BYTES
-        if connection in self.late and self._may_refuse_overload():
+        if connection in self.late and self._overload.may_refuse():
             return 0
         outstanding = self.queue.outstanding(asking.link)
         if self.queue.is_half_full:
             return 0 if outstanding else QUIET_PART_BYTES
         return 0 if outstanding >= OUTSTANDING_MAX else LOG_PART_BYTES
-
-    def _refuse_requests(self, connection: Connection, commands: list[Command]) -> None:
-        is_full = self._is_standalone or self.only_ends_leases
-        text = f"{self.full_cause}; nothing was done" if is_full else _NOT_LEADING
-        self.errors[c.ERROR_NOT_SERVING] += len(commands)
-        connection.out += [
-            wire.error(c.ERROR_NOT_SERVING, text, request_id) for _, request_id, _, _ in commands
-        ]
-        self._with_output[connection.number] = connection
-
-    def _refuse_runs(self, runs: list[batches.TurnRun]) -> None:
-        """Reject the clients' requests among these runs, and queue the internal commands."""
-        for run in runs:
-            connection = self.connections.get(run.link.number)
-            if run.kind not in (batches.FRAMES, batches.COMMANDS):
-                self.queue.add(run)
-            elif connection is not None and connection.link is run.link:
-                self._refuse_requests(connection, batches.commands_in(run.kind, run.body))
 
     # Connections
 
@@ -408,7 +342,7 @@ class Serving(BaseDispatcher):
         else:
             serves = self.leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
         # While nothing can be logged, clients that come and go would pile up in the queue.
-        if serves and not self._refuses_all:
+        if serves and not self._refusals.refuses_all:
             self._serve(connection, link)
         if connection.peer.protocol != _VERSION_3:
             self._count_welcome(connection, link)
@@ -416,7 +350,7 @@ class Serving(BaseDispatcher):
     def _serve(self, connection: Connection, link: Link) -> None:
         connection.serves = True
         if self.queue.outstanding(link):
-            # `_refuse_overload` recognises a resent request only once its first copy is applied.
+            # `Overload.refuse` recognises a resent request only once its first copy is applied.
             self.late.add(link.number)
         self.queue.add(batches.connect(link, self.term_version))
         if connection.peer.protocol != _VERSION_3:
@@ -458,20 +392,10 @@ class Serving(BaseDispatcher):
         if self.leading_term and not leadership.leads_in(self.leading_term):
             self._end_term()
         if changed:
-            self._announce_leader()
-            self._log_leader(leader_info.slot, leadership.term)
+            self._news.announce(leader_info)
+            self._news.log(leader_info.slot, leadership.term)
             if leader_info.slot != UNKNOWN_SLOT:
                 self.redirects.relaying.record_leader(leader_info.slot, leadership.term, now_ns)
-
-    def _log_leader(self, slot: int, term: int) -> None:
-        logged = self._last_logged_leader
-        if slot == NOBODY.slot:
-            self._event("leader_lost", slot=logged[0], term=logged[1])
-        elif (slot, term) == logged:
-            self._event("leader_heard", slot=slot, term=term)
-        else:
-            self._last_logged_leader = (slot, term)
-            self._event("leader_changed", slot=slot, term=term)
 
     def _advertise(self, leader_info: LeaderInfo) -> None:
         """Set the leader and cluster information advertised to new clients."""
@@ -487,18 +411,6 @@ class Serving(BaseDispatcher):
             leader_slot=leader_info.slot,
             fingerprint=digest,
         )
-
-    def _announce_leader(self) -> None:
-        """Announce the current leader to any clients that haven't been notified yet."""
-        slot, address = self.leader_info.slot, self.leader_info.address
-        for connection in self.connections.values():
-            is_older = connection.peer.protocol == _VERSION_3
-            if not connection.is_established or (connection.serves and not is_older):
-                continue
-            frame = connection.session.announce_leader(slot, address)
-            if slot not in (UNKNOWN_SLOT, connection.reported_leader):
-                connection.reported_leader = slot
-                self._send_raw(connection, frame)
 
     def begin_term(self, term: int, table_version: int) -> None:
         """Start serving clients as the leader for `term`.
@@ -517,38 +429,13 @@ class Serving(BaseDispatcher):
                 self.queue.add(batches.connect(connection.new_link(link.client), table_version))
 
     def _end_term(self) -> None:
-        """Stop serving clients after losing leadership.
-
-        This closes the connections of version 4 or 5 that were being served.
-        """
+        """Stop serving clients after losing leadership."""
         self.end_minute()
         self.leading_term = 0
         self.queue = TurnQueue()
         self.late.clear()
-        self._replies.clear()
-        for connection in list(self.connections.values()):
-            link = connection.link
-            if link is None:
-                continue
-            served, connection.serves = connection.serves, False
-            frame = connection.session.announce_leader(
-                self.leader_info.slot, self.leader_info.address
-            )
-            connection.reported_leader = self.leader_info.slot
-            if connection.peer.protocol == _VERSION_3:
-                connection.new_link(link.client)
-                # Send pending replies first. Otherwise, `fail_pending` would treat requests that
-                # already have a reply as unanswered.
-                self._send_raw(connection, b"")
-                self._send_raw(connection, connection.session.fail_pending())
-                if connection.state is not ENDING:
-                    self._send_raw(connection, frame)
-            elif connection.state is ENDING:
-                continue
-            elif served:
-                self._close_with(connection, "leader_changed", frame)
-            else:
-                self._send_raw(connection, frame)
+        self._replies.applied.clear()
+        self._news.step_down(self.leader_info)
 
     def _send_raw(self, connection: Connection, data: bytes) -> None:
         """Send raw bytes to a client, after any pending replies."""
@@ -563,7 +450,7 @@ class Serving(BaseDispatcher):
     def reads_clients(self) -> bool:
         """Whether the driver may read from clients. If false, all client input is paused."""
         return not self._leadership.is_transferring and (
-            self._refuses_all or not self.queue.is_full
+            self._refusals.refuses_all or not self.queue.is_full
         )
 
     def _check_silence(self, connection: Connection, now_ns: int) -> None:
@@ -573,37 +460,21 @@ class Serving(BaseDispatcher):
             connection.heard_ns = now_ns
         super()._check_silence(connection, now_ns)
 
-    def _send_signs_of_life(self, now_ns: int) -> None:
-        """Tell clients whose pings are stuck behind their own requests that this node is alive."""
-        self._signs_of_life_ns = now_ns + self._authority.keepalive_s * SECOND // 2
-        before, self._unanswered = self._unanswered, set()
+    def _unread_connections(self) -> Iterator[Connection]:
+        """Yield the connections whose pings are stuck behind their own requests."""
         for client in self.queue.clients():
             connection = self.connection_of(client)
             if connection is None or connection.state is ENDING:
                 continue
             if connection.peer.protocol != _VERSION_3 and self._is_unread(connection):
-                self._unanswered.add(connection.number)
-                if connection.number in before:
-                    self._send_raw(connection, wire.SIGN_OF_LIFE)
+                yield connection
 
     def _is_unread(self, connection: Connection) -> bool:
         return not self.reads_clients or not self.part_bytes(connection.number)
 
     # Outputs
 
-    def _take_replies(self) -> Replies:
-        """Return the replies of this turn's entries, joined for each connection."""
-        replies, self._replies = self._replies, []
-        if self._unanswered:
-            self._unanswered.difference_update(dict(replies))
-        if len(dict(replies)) == len(replies):
-            return replies
-        parts: dict[int, list[bytes]] = {}
-        for number, data in replies:
-            parts.setdefault(number, []).append(data)
-        return [(number, b"".join(datas)) for number, datas in parts.items()]
-
     def _is_owed_replies(self, connection: Connection) -> bool:
         if not connection.serves or connection.detached or connection.close_reason == "slow_reader":
             return False
-        return connection.link is not None and not (self._refuses_all or self._is_drained)
+        return connection.link is not None and not (self._refusals.refuses_all or self._is_drained)
