@@ -5,7 +5,6 @@ from importlib import import_module
 
 import pytest
 from hypothesis import HealthCheck, settings
-from ticketing_server.table.python.fast_path import FastTable
 
 # gRPC reads this package's environment variables when it is imported.
 import_module("ticketing_server.admin")
@@ -29,5 +28,8 @@ def fast_path(request: pytest.FixtureRequest) -> Iterator[None]:
     """Run a module's tests twice: with the Python table's fast path, and without it."""
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "no_fast_path":
-            patch.delattr(FastTable, "_execute_runs")
+            patch.setattr(
+                "ticketing_server.table.python.fast_path.execute_runs",
+                lambda table, runs, now, _: table._execute_runs(runs, now),
+            )
         yield

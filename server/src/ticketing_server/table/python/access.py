@@ -1,6 +1,6 @@
 """Finds the keys that a command names, and checks them against a connection's prefix."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from ticketing_server.protocol import constants_gen as c
@@ -13,6 +13,7 @@ from ticketing_server.protocol.wire import (
     Command,
     error,
 )
+from ticketing_server.table.link import Link
 
 _KEY_AT = {EXTEND: LEASE_BYTES, ACQUIRE_LIMITED: LIMIT_BYTES}
 _ESCAPES = {byte: f"%{byte:02X}" for byte in range(256) if not 0x20 <= byte <= 0x7E}
@@ -26,6 +27,13 @@ def keys_named(op: int, tail: Any) -> tuple[bytes, ...]:
 def is_outside(keys: Iterable[bytes], prefix: bytes) -> bool:
     """Whether any of the keys doesn't begin with the prefix."""
     return not all(key.startswith(prefix) for key in keys)
+
+
+def permitted(link: Link, commands: Sequence[Command]) -> Sequence[Command]:
+    """Drop the requests of a broken connection, and mark those outside its prefix."""
+    if link.broken:
+        commands = [command for command in commands if command[0] in INTERNAL]
+    return restrict(commands, link.prefix) if link.prefix else commands
 
 
 def restrict(commands: Iterable[Command], prefix: bytes) -> list[Command]:

@@ -59,8 +59,8 @@ class TallyingTable(SharingTable):
         """See `Table.forget_contention`."""
         self._begin_minute([])
 
-    def end_minute(self, now_ns: int) -> None:
-        """See `Table.end_minute`."""
+    def _report_contention(self) -> None:
+        """Report the minute's most contended keys, and begin the next minute."""
         ranked = self._this_minute()
         for contended in ranked:
             tally = self._tallies[contended.key]

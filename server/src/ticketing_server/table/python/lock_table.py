@@ -1,4 +1,4 @@
-"""Executes commands: `_execute` has one method for each. `grants` decides who gets a key next.
+"""Executes commands: `_execute` has one method for each, and `fast_path` is their shortcut.
 
 The lock table has no clock, does no I/O and uses no random numbers. Its state depends only on the
 commands and times that it is given, so replicas with the same input have the same state. Limits and
@@ -49,7 +49,6 @@ from ticketing_server.protocol.commands import (
     CONNECT,
     DISCONNECT,
     FORBIDDEN,
-    INTERNAL,
     RELEASE_KEYS,
 )
 from ticketing_server.protocol.wire import (
@@ -71,13 +70,13 @@ from ticketing_server.protocol.wire import (
     RELEASE,
     RELEASED,
     TIMED_OUT,
-    Command,
 )
 from ticketing_server.table.batches import Run
 from ticketing_server.table.deadlines import MS
 from ticketing_server.table.interface import Replies
 from ticketing_server.table.link import Link
-from ticketing_server.table.python.access import is_outside, keys_named, restrict
+from ticketing_server.table.python import fast_path
+from ticketing_server.table.python.access import is_outside, keys_named, permitted
 from ticketing_server.table.python.expiry import TimedTable
 from ticketing_server.table.python.holders import Ticket
 from ticketing_server.table.python.inspecting import WORK_PER_INSPECT, inspect
@@ -121,22 +120,20 @@ class LockTable(TimedTable):
         self._work = self._further_grants = self.requests = 0
         if now_ns >= self.wake_at():
             self.advance(now_ns)
-        self._execute_runs(runs, now_ns)
+        if self._has_overdue_leases or self._pause_end is not None:
+            # Any key may still have an expired ticket, or grants are paused.
+            self._execute_runs(runs, now_ns)
+        else:
+            # Uncontended acquires and releases end in the fast path, and never reach `_execute`.
+            fast_path.execute_runs(self, runs, now_ns, self._execute)
 
     def _execute_runs(self, runs: Iterable[Run], now: int) -> None:
         for link, sent in runs:
-            commands = self._permitted(link, sent)
+            commands = permitted(link, sent)
             self.requests += len(commands)
             for op, request_id, operand, tail in commands:
                 if not self._execute(link, op, request_id, operand, tail, now):
                     break
-
-    @staticmethod
-    def _permitted(link: Link, commands: Sequence[Command]) -> Sequence[Command]:
-        """Drop the requests of a broken connection, and mark those outside its prefix."""
-        if link.broken:
-            commands = [command for command in commands if command[0] in INTERNAL]
-        return restrict(commands, link.prefix) if link.prefix else commands
 
     def _execute(
         self, link: Link, op: int, request_id: bytes, operand: bytes, tail: Any, now: int
@@ -207,6 +204,7 @@ class LockTable(TimedTable):
         limit: int,
         now: int,
     ) -> bool:
+        """Grant, queue or refuse a request. `fast_path` repeats the grant of a single free key."""
         op = "acquire_limited" if limit > 1 else "acquire" if len(keys) == 1 else "acquire_set"
         wait_ms, lease_ms = _WAIT_AND_LEASE.unpack(operand)
         if not c.LEASE_MS_MIN <= lease_ms <= c.LEASE_MS_MAX:

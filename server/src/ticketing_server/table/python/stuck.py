@@ -84,7 +84,7 @@ class WatchingTable(TicketTable):
 
     def end_minute(self, now_ns: int) -> None:
         """See `Table.end_minute`."""
-        super().end_minute(now_ns)
+        self._report_contention()
         due = (
             (suspect.reported_ns, token, ticket)
             for token, suspect in self._suspects.items()
