@@ -14,7 +14,7 @@ from ticketing_server.protocol.session import ClientSession, Parsed, Session
 from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_spec import load_spec
 from ticketing_spec.codec import decode, split
@@ -58,7 +58,7 @@ class Play:
 
     def __init__(self, protocols: tuple[int, ...]) -> None:
         self.now = _DAY_NS
-        self.dispatcher = MemoryDispatcher(1, {4: Session, 3: SessionV3})
+        self.dispatcher = MemoryDispatcher(1)
         self.dispatcher.configure(LIMITS, (SECRET, RESTRICTED), self.now)
         self._protocols = protocols
         self._numbers = [0] * CONNECTIONS
@@ -74,7 +74,7 @@ class Play:
         protocol = self._protocols[place]
         is_old = protocol == _VERSION_3
         entropy = number.to_bytes(_ENTROPY_BYTES, "big")
-        self.dispatcher.open(number, Peer("tcp", "fuzz", 3 if is_old else 4), entropy, self.now)
+        self.dispatcher.open(number, Peer("tcp", "fuzz", is_version_3=is_old), entropy, self.now)
         if place != STRANGER:
             hello = _answer(entropy) if is_old else _hello(entropy, place, number, protocol)
             self.dispatcher.feed(number, hello, self.now)
@@ -184,12 +184,12 @@ def seeds(version: int) -> Iterator[bytes]:
     yield pack(*everything, (TIME * CONNECTIONS, second), (AGAIN * CONNECTIONS, b""), *everything)
 
 
-def new_links() -> list[Link]:
+def new_links() -> list[TableLink]:
     """Return a link with a label, one of version 3 and a restricted one; see `_LOGGED_VERSIONS`."""
     return [
-        Link(1, 1, b"client-1", label="müller;go/1".encode()),
-        Link(1, 2, b"client-2", leaves=True),
-        Link(1, 3, b"client-3", label=b"team", prefix=b"o"),
+        TableLink(1, 1, b"client-1", label="müller;go/1".encode()),
+        TableLink(1, 2, b"client-2", leaves=True),
+        TableLink(1, 3, b"client-3", label=b"team", prefix=b"o"),
     ]
 
 
@@ -201,7 +201,7 @@ def _session(version: int) -> ClientSession:
     return session
 
 
-def _run_of(link: Link, taken: Parsed) -> batches.TurnRun:
+def _run_of(link: TableLink, taken: Parsed) -> batches.TurnRun:
     if link.leaves:
         return batches.commands_of_version_3(link, taken.commands)
     return batches.frames(link, taken.frames, taken.commands)
@@ -275,7 +275,7 @@ def entry(data: bytes) -> None:
 
 def entry_seeds() -> Iterator[bytes]:
     """Yield valid payloads for log entries of every kind."""
-    link = Link(1, 1, b"client-1")
+    link = TableLink(1, 1, b"client-1")
     connect = batches.connect(link)
     yield b"N" + entries.encode_noop(LIMITS, 10, 5)
     yield b"B" + batches.encode([connect, batches.detach(link)])

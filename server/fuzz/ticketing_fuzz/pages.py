@@ -30,7 +30,7 @@ EOF, PAUSE, RESUME = 1, 2, 3
 If a step has any other code, its data is fed to the connection.
 """
 _LOOP = asyncio.new_event_loop()
-_DISPATCHER = MemoryDispatcher(1, {})
+_DISPATCHER = MemoryDispatcher(1)
 _STATE = ServerState("0", "python", Limits())
 _HOST = Host(
     dispatcher=_DISPATCHER,

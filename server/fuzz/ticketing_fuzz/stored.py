@@ -16,7 +16,7 @@ from ticketing_server.storage import records
 from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.wal import read_log, segment_name
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from ticketing_fuzz.clients import LIMITS, new_links
 from ticketing_fuzz.steps import pack, spec_frames, unpack
@@ -46,12 +46,12 @@ def snapshot_seeds() -> Iterator[bytes]:
 
     The checksums are omitted, because the fuzz target adds them.
     """
-    plain = [Link(1, number, bytes([number]) * 8, leaves=number == 2) for number in (1, 2, 3)]
+    plain = [TableLink(1, number, bytes([number]) * 8, leaves=number == 2) for number in (1, 2, 3)]
     yield from _snapshots(1, plain, b"ASR")
     yield from _snapshots(entries.TABLE_VERSION, new_links(), b"MAS")
 
 
-def _snapshots(version: int, links: list[Link], ops: bytes) -> Iterator[bytes]:
+def _snapshots(version: int, links: list[TableLink], ops: bytes) -> Iterator[bytes]:
     replica = Replica()
     replica.apply(Entry(1, 1, NOOP, _HOUR_NS, entries.encode_noop(LIMITS, 0, 0, version)))
     replica.apply(Entry(2, 1, BATCH, _HOUR_NS, batches.encode(map(batches.connect, links))))

@@ -38,7 +38,7 @@ The simulator makes this random choice each time it checks the connection.
 """
 
 
-class _Link(NamedTuple):
+class _PeerConnection(NamedTuple):
     """A connection between two running nodes, and the hello messages they exchanged."""
 
     lives: tuple[int, int]
@@ -67,7 +67,7 @@ class Cluster:
         self.broken: list[ClusterHost] = []
         """Nodes that are left down, slow or disconnected at the end of the run."""
         self.hosts = [self._make_host(slot) for slot in range(size)]
-        self._links: dict[tuple[int, int], _Link] = {}
+        self._links: dict[tuple[int, int], _PeerConnection] = {}
         self.snapshot_ns = 0
         """How long a snapshot takes to arrive in chunks, or 0 if it arrives in one piece."""
         self._uploads: dict[tuple[int, int], InstallSnapshot] = {}
@@ -252,7 +252,7 @@ class Cluster:
                 self._meet(one, hellos[1])
                 self._meet(other, hellos[0])
             elif link is None or link != (lives, hellos):
-                self._links[one.slot, other.slot] = _Link(lives, hellos)
+                self._links[one.slot, other.slot] = _PeerConnection(lives, hellos)
                 one.later(MS, "peer up", self._up, one, hellos[1])
                 other.later(MS, "peer up", self._up, other, hellos[0])
 

@@ -447,9 +447,9 @@ class ClusterHost(Host):
 
     # Clients
 
-    def new_end(self, stream: Stream, protocol: int) -> ServerEnd:
+    def new_end(self, stream: Stream, is_version_3: bool) -> ServerEnd:
         """See `Host.new_end`."""
-        return self.node.new_end(stream, protocol)
+        return self.node.new_end(stream, is_version_3)
 
     def _write(self, outputs: list[Output]) -> None:
         for number, data, _ in outputs:
@@ -459,7 +459,7 @@ class ClusterHost(Host):
     def _check_said(self, number: int, data: bytes) -> None:
         """Check that the replies sent to a client of version 4 or 5 are consistent with the log."""
         end = self.sockets.get(number)
-        if end is None or end.protocol != 4 or not data:
+        if end is None or end.is_version_3 or not data:
             return
         if data[: len(c.GREETING_MAGIC)] == c.GREETING_MAGIC:
             data = data[c.GREETING_BYTES :]

@@ -4,7 +4,7 @@ timers."""
 from abc import ABC, abstractmethod
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING, Literal, NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple
 
 from ticketing_server.dispatcher.interface import ENTROPY_BYTES, Dispatcher, Output, Peer
 from ticketing_server.protocol import constants_gen as c
@@ -51,8 +51,8 @@ class Host(Process, ABC):
         """Numbers the connections of Python dispatchers."""
         self._turn_ns = 0
         self._timer_ns: int | None = None
-        world.switchboard.listen(name, PORT, self, 4)
-        world.switchboard.listen(name, PORT_V3, self, 3)
+        world.switchboard.listen(name, PORT, self, is_version_3=False)
+        world.switchboard.listen(name, PORT_V3, self, is_version_3=True)
 
     # Sockets
 
@@ -61,14 +61,14 @@ class Host(Process, ABC):
         """See `streams.Listener`."""
         return self
 
-    def accept(self, stream: Stream, protocol: int) -> ServerEnd:
+    def accept(self, stream: Stream, is_version_3: bool) -> ServerEnd:
         """See `streams.Listener`."""
-        end = self.new_end(stream, protocol)
+        end = self.new_end(stream, is_version_3)
         self.do(end.open)
         return end
 
     @abstractmethod
-    def new_end(self, stream: Stream, protocol: int) -> ServerEnd:
+    def new_end(self, stream: Stream, is_version_3: bool) -> ServerEnd:
         """Return the server's side of a new connection."""
 
     # Turns (event loop iterations)
@@ -133,10 +133,10 @@ class Host(Process, ABC):
 class ServerEnd(ABC):
     """The server's side of a connection."""
 
-    def __init__(self, host: Host, stream: Stream, protocol: int) -> None:
+    def __init__(self, host: Host, stream: Stream, is_version_3: bool) -> None:
         self.process = host
         self.stream = stream
-        self.protocol = protocol
+        self.is_version_3 = is_version_3
         self.number = 0
         """The dispatcher's name for the connection, once it is open."""
         self._life = host.life
@@ -186,8 +186,10 @@ class ServerEnd(ABC):
 class PythonEnd(ServerEnd):
     """A socket of a Python dispatcher."""
 
-    def __init__(self, host: Host, stream: Stream, protocol: int, dispatcher: Dispatcher) -> None:
-        super().__init__(host, stream, protocol)
+    def __init__(
+        self, host: Host, stream: Stream, is_version_3: bool, dispatcher: Dispatcher
+    ) -> None:
+        super().__init__(host, stream, is_version_3)
         self._dispatcher = dispatcher
         self.number = next(host.numbers)
         self._unread: list[bytes] = []
@@ -198,7 +200,7 @@ class PythonEnd(ServerEnd):
     def open(self) -> None:
         host = self.process
         host.sockets[self.number] = self
-        peer = Peer("tcp", self.stream.client.process.name, cast(Literal[3, 4], self.protocol))
+        peer = Peer("tcp", self.stream.client.process.name, self.is_version_3)
         now_ns = host.begin_turn()
         self._dispatcher.open(self.number, peer, host.random.randbytes(ENTROPY_BYTES), now_ns)
 

@@ -119,7 +119,7 @@ class Node(NodeView, Protocol):
     def rebuild_snapshot(self, index: int) -> tuple[bytes, bytes]:
         """See `snapshotting.make_from`."""
 
-    def new_end(self, stream: Stream, protocol: int) -> ServerEnd:
+    def new_end(self, stream: Stream, is_version_3: bool) -> ServerEnd:
         """Return the node's side of a new connection from a client."""
 
     def take_counts(self) -> Iterable[str]:

@@ -12,8 +12,6 @@ from ticketing_server.dispatcher.interface import Output
 from ticketing_server.driver.disk.snapshotting import make_from
 from ticketing_server.protocol.auth import NamedSecret
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import Entry, Snapshot
 from ticketing_server.storage.replaced import write_replaced
 from ticketing_server.storage.stop_files import refuse_if_stopped, write_stop_file
@@ -37,7 +35,6 @@ class PythonNode(ClusterNode):
             opened.snapshot_file,
             host.entropy(),
             host.clock.wall_ms,
-            {3: SessionV3, 4: Session},
             host.clock.now_ns(),
             TIMING,
             WINDOWS,
@@ -89,8 +86,8 @@ class PythonNode(ClusterNode):
     def file_of(self, snapshot: Snapshot) -> bytes | None:
         return self._interpreter.file_of(snapshot)
 
-    def new_end(self, stream: Stream, protocol: int) -> PythonEnd:
-        return PythonEnd(self._host, stream, protocol, self.serving)
+    def new_end(self, stream: Stream, is_version_3: bool) -> PythonEnd:
+        return PythonEnd(self._host, stream, is_version_3, self.serving)
 
     def take_counts(self) -> Iterable[str]:
         return [f"event {event.name}" for event in self.serving.take_events()]

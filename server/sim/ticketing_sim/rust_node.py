@@ -86,8 +86,8 @@ class RustNode(ticketing_rust_node.Node):
         self.host.world.count("snapshot rebuilt in Rust")
         return made
 
-    def new_end(self, stream: Stream, protocol: int) -> NativeEnd:
-        return NativeEnd(self, stream, protocol)
+    def new_end(self, stream: Stream, is_version_3: bool) -> NativeEnd:
+        return NativeEnd(self, stream, is_version_3)
 
     def take_counts(self) -> Iterable[str]:
         events = [f"event {line.split()[2].rstrip(':')}" for line in self.take_lines()]
@@ -104,8 +104,8 @@ def _unless_failed(make: Callable[[], tuple[bytes, bytes]]) -> tuple[bytes, byte
 class NativeEnd(ServerEnd):
     """A socket of the Rust dispatcher, which keeps unsent output and closes connections itself."""
 
-    def __init__(self, node: RustNode, stream: Stream, protocol: int) -> None:
-        super().__init__(node.host, stream, protocol)
+    def __init__(self, node: RustNode, stream: Stream, is_version_3: bool) -> None:
+        super().__init__(node.host, stream, is_version_3)
         self._node = node
         self._unread = b""
         self._unsent = b""

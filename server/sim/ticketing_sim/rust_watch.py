@@ -8,7 +8,7 @@ from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table import batches
 from ticketing_server.table.batches import Run
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python import image
 from ticketing_server.table.python.lock_table import LockTable
 
@@ -28,11 +28,11 @@ class RustWatch:
         self.late = self._inbox.late
         dispatcher._inbox = self
         self._check = check
-        self._links: dict[int, Link] = {}
+        self._links: dict[int, TableLink] = {}
         self._sessions: dict[int, Session] = {}
         self._runs: list[Run] = []
 
-    def connect(self, link: Link) -> None:
+    def connect(self, link: TableLink) -> None:
         """Record a new connection."""
         self._links[link.number] = link
         self._sessions[link.number] = Session(bytes(32))

@@ -7,8 +7,6 @@ from typing import TYPE_CHECKING
 from ticketing_server.dispatcher.interface import Output
 from ticketing_server.dispatcher.memory import MemoryDispatcher, first_token
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.table.batches import Run
 from ticketing_server.table.python.lock_table import LockTable
 
@@ -43,7 +41,7 @@ class StandaloneHost(Host):
         """Start the server, or restart it after a crash."""
         self.is_alive = True
         self.dispatcher = dispatcher = MemoryDispatcher(
-            first_token(self.clock.wall_ms()), {3: SessionV3, 4: Session}, self.world.draw_table()
+            first_token(self.clock.wall_ms()), self.world.draw_table()
         )
         self.dispatcher.configure(self.limits, self.world.secrets, self.clock.now_ns())
         checks, self._checks = self._checks, TableChecks(self.world.beliefs)
@@ -63,9 +61,9 @@ class StandaloneHost(Host):
             self.world.count(f"event {event.name}")
         return result
 
-    def new_end(self, stream: Stream, protocol: int) -> PythonEnd:
+    def new_end(self, stream: Stream, is_version_3: bool) -> PythonEnd:
         """See `Host.new_end`."""
-        return PythonEnd(self, stream, protocol, self.dispatcher)
+        return PythonEnd(self, stream, is_version_3, self.dispatcher)
 
     def _watch(self, table: LockTable) -> None:
         """Wrap a lock table so that its invariants are checked after each batch of commands."""

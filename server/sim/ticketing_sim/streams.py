@@ -32,17 +32,19 @@ class Listener(Protocol):
     def process(self) -> Process:
         """The program that accepts the connections."""
 
-    def accept(self, stream: Stream, protocol: int) -> End:
+    def accept(self, stream: Stream, is_version_3: bool) -> End:
         """Accept a connection, and return the server's side of it."""
 
 
 class Stream:
     """A connection between a client and a server."""
 
-    def __init__(self, network: Network, client: End, listener: Listener, protocol: int) -> None:
+    def __init__(
+        self, network: Network, client: End, listener: Listener, is_version_3: bool
+    ) -> None:
         self.network = network
         self.client = client
-        self.server = listener.accept(self, protocol)
+        self.server = listener.accept(self, is_version_3)
         here, there = client.process.name, listener.process.name
         self.up = Pipe(network, here, there, self.server)
         self.down = Pipe(network, there, here, client)
@@ -88,14 +90,14 @@ class Switchboard:
 
     def __init__(self, network: Network) -> None:
         self.network = network
-        self._listeners: dict[tuple[str, int], tuple[Listener, int]] = {}
+        self._listeners: dict[tuple[str, int], tuple[Listener, bool]] = {}
 
-    def listen(self, host: str, port: int, listener: Listener, protocol: int) -> None:
+    def listen(self, host: str, port: int, listener: Listener, is_version_3: bool) -> None:
         """Register `listener` at an address.
 
         It accepts connections only while its process is running.
         """
-        self._listeners[host, port] = (listener, protocol)
+        self._listeners[host, port] = (listener, is_version_3)
 
     def connect(self, client: End, host: str, port: int, made: Dialled) -> None:
         """Try to open a connection, and report the result through the `made` callbacks.
@@ -119,12 +121,12 @@ class Switchboard:
         is_reached = network.is_open(here, host) and network.is_open(host, here)
         if not is_reached or not network.is_up(host) or client.process.life != life:
             return
-        listener, protocol = self._listeners.get((host, port), (None, 0))
+        listener, is_version_3 = self._listeners.get((host, port), (None, False))
         back_ns = network.delay(host, here)
         if listener is None or not listener.process.is_alive:
             network.schedule.after(back_ns, f"refused {host}>{here}", made.refused)
             return
-        stream = Stream(network, client, listener, protocol)
+        stream = Stream(network, client, listener, is_version_3)
         network.schedule.after(back_ns, f"connected {host}>{here}", made.connected, stream)
 
 

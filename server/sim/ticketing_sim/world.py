@@ -13,6 +13,7 @@ from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table
 from ticketing_server.table.python.table import PythonTable
 
+from ticketing_sim.bad_links import BadLinks
 from ticketing_sim.beliefs import Beliefs
 from ticketing_sim.client import SimClient
 from ticketing_sim.client_v3 import ClientV3
@@ -22,7 +23,6 @@ from ticketing_sim.disasters import Disasters
 from ticketing_sim.faults import Faults
 from ticketing_sim.host import PORT, Host, NamedSecret
 from ticketing_sim.jobs import Worker
-from ticketing_sim.links import Links
 from ticketing_sim.network import Network
 from ticketing_sim.program import Program
 from ticketing_sim.schedule import (
@@ -212,7 +212,7 @@ class World:
             self.cluster.compare_at_the_end()
             if not self.is_plain and self.cluster.size > 1:
                 self.schedule.events_max += _TRIAL_EVENTS_MAX
-                Links(self, self.cluster).run()
+                BadLinks(self, self.cluster).run()
                 Transfers(self, self.cluster).run()
                 self.cluster.compare_at_the_end()
             if not self.is_plain:

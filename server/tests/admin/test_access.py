@@ -18,7 +18,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from ticketing_conformance.polling import WAIT_S, eventually_async
-from ticketing_server import reloading
+from ticketing_server.reloading import files
 from ticketing_server.settings.load import ADMIN_SECRET_ENV
 from ticketing_server.settings.tls import TlsError
 from ticketing_server.testing import Certificates, make_certificates
@@ -135,7 +135,7 @@ def test_a_client_certificate_is_asked_for(certificates: Certificates, tmp_path:
 def test_a_reload_takes_new_secrets_and_certificates(
     certificates: Certificates, tmp_path: Path, by_signal: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(reloading, "POLL_S", 3_600 if by_signal else 0.02)
+    monkeypatch.setattr(files, "POLL_S", 3_600 if by_signal else 0.02)
     secrets = tmp_path / "secrets"
     secrets.write_text(SECRET)
     mine = Path(tmp_path, "mine")

@@ -16,9 +16,8 @@ from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.dispatcher.ticket_scan import TicketScan
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND, FORCE_RELEASE
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
 from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_SET, CANCEL
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 FOREVER = 0xFFFFFFFF
 LEASE_MS = 80_000_000
@@ -28,9 +27,9 @@ class Table:
     """A dispatcher whose lock table is driven directly, bypassing client sessions."""
 
     def __init__(self) -> None:
-        self.dispatcher = MemoryDispatcher(1 << 40, {4: Session})
+        self.dispatcher = MemoryDispatcher(1 << 40)
         self.dispatcher.configure(Limits(), (), 0)
-        self.link = Link(0, 1, b"\1" * 8)
+        self.link = TableLink(0, 1, b"\1" * 8)
         self._requests = 0
         self.apply(CONNECT_COMMAND)
 
@@ -150,7 +149,7 @@ def test_a_listing_survives_changes_between_its_steps(seed: int) -> None:
                 table.apply((CANCEL, request, b"", b""))
             elif kind == 9 and draw.random() < 0.1:
                 table.apply(DISCONNECT_COMMAND)
-                table.link = Link(0, table.link.number + 1, b"\1" * 8)
+                table.link = TableLink(0, table.link.number + 1, b"\1" * 8)
                 table.apply(CONNECT_COMMAND)
 
     for _ in range(60):
@@ -252,7 +251,7 @@ def test_a_key_shows_its_holder_and_how_long_its_first_waiter_has_waited(table: 
 @pytest.mark.parametrize("limit", [1, 3, 1_000])
 def test_a_queue_is_listed_in_grant_order_even_while_some_are_away(limit: int) -> None:
     table = Table()
-    other = Link(0, 2, b"\2" * 8)
+    other = TableLink(0, 2, b"\2" * 8)
     table.dispatcher.table.apply(1, [(other, (CONNECT_COMMAND,))])  # type: ignore[list-item]
     table.acquire("key")
     first = table.link

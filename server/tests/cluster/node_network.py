@@ -12,8 +12,6 @@ from ticketing_server.cluster.values import NodeSettings, SnapshotPolicy
 from ticketing_server.dispatcher.interface import Peer
 from ticketing_server.peers.messages import Found, PeerHello, versions_fit
 from ticketing_server.protocol.limits import TABLE_VERSION, Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_server.raft.messages import Entry, HardState, InstallSnapshot, Message, Snapshot
 from ticketing_server.raft.saves import Save
 from ticketing_server.raft.state import Restored
@@ -135,7 +133,6 @@ class Host:
                 self.disk.file,
                 entropy,
                 lambda: WALL_MS,
-                {3: SessionV3, 4: Session},
                 network.now,
                 policy=network.policy,
                 table_type=TABLES[(self.slot + self.starts) % len(TABLES)],
@@ -170,9 +167,9 @@ class Host:
     def now(self) -> int:
         return self.network.now
 
-    def peer(self, protocol: Any = 4) -> Peer:
+    def peer(self, *, is_version_3: bool = False) -> Peer:
         """Return the peer address of the newest connection."""
-        return Peer("tcp", f"127.0.0.1:{self._next_connection}", protocol)
+        return Peer("tcp", f"127.0.0.1:{self._next_connection}", is_version_3)
 
     def adopt(self, client: Any) -> int:
         """Route a new connection's output to `client`, and return the connection number."""

@@ -10,7 +10,7 @@ from ticketing_server.raft.configuration import Configuration, encode_member
 from ticketing_server.raft.core import founding_entry
 from ticketing_server.raft.messages import BATCH, NOOP, REMOVE, Append, Entry, InstallSnapshot
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from tests.cluster.workloads import acquire_frame
 
@@ -60,7 +60,7 @@ class LeaderLog:
     def grant(self, key: bytes) -> int:
         """Add an entry in which a new client acquires `key` for a minute."""
         number = len(self.entries)
-        link = Link(self.term, number, client=number.to_bytes(8))
+        link = TableLink(self.term, number, client=number.to_bytes(8))
         request = batches.TurnRun(link, batches.FRAMES, acquire_frame(key), [])
         return self.add(BATCH, batches.encode([batches.connect(link, TABLE_VERSION), request]))
 

@@ -85,7 +85,7 @@ class RustServing:
         return SimpleNamespace(errors=counters.errors, connections_closed=counters.closed)
 
     def open(self, number: int, peer: Peer, entropy: bytes, now_ns: int) -> None:
-        assert peer.protocol == 4, "the Rust node has no version 3"
+        assert not peer.is_version_3, "the Rust node has no version 3"
         self.connections[number] = self._node.open(peer.address, entropy, now_ns)
 
     def feed(self, number: int, data: bytes, now_ns: int) -> None:

@@ -9,7 +9,7 @@ from ticketing_server.cluster.replica import Replica
 from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION, Limits
 from ticketing_server.raft.messages import BATCH, NOOP, AppendReply, Entry
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_sim.program import Program
 from ticketing_spec.codec import encode
 
@@ -111,7 +111,7 @@ def every_reply(replica: Replica, version: int) -> list[bytes]:
             payload=encode_noop(limits, failover_grace_ms=0, token_floor=1, version=version),
         )
     )
-    link = Link(
+    link = TableLink(
         term=1,
         number=1,
         client=bytes(range(8)),

@@ -8,8 +8,7 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.dispatcher.interface import Output, Peer
 from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE, SessionV3
+from ticketing_server.protocol.session_v3 import FINGERPRINT_STANDALONE
 from ticketing_sim.program import Program
 from ticketing_sim.python_node import PYTHON
 from ticketing_spec import load_spec
@@ -39,8 +38,7 @@ class BothModes:
         (self.host,) = self.network.hosts
         self.network.connect()
         self.network.run(6 * SECOND)
-        sessions = {3: SessionV3, 4: Session}
-        self.plain = MemoryDispatcher(WALL_MS << 20, sessions)
+        self.plain = MemoryDispatcher(WALL_MS << 20)
         self.plain.configure(LIMITS, (Named("test", SECRET),), self.network.now)
         self.deadline: int | None = None
         self.heard: dict[int, list[Output]] = {}
@@ -123,7 +121,7 @@ class BothModes:
         self.protocols[number] = protocol
         self.greetings[number] = b""
         self.host.clients[number] = RawOutput(number)
-        peer = Peer("tcp", f"127.0.0.1:{number}", protocol)
+        peer = Peer("tcp", f"127.0.0.1:{number}", is_version_3=protocol == 3)
         drawn_client = client if self.random.random() < 0.1 else 100 + number
         entropy = number.to_bytes(16, "big") + drawn_client.to_bytes(8, "big") + bytes(8)
         self.plain.open(number, peer, entropy, self.network.now)

@@ -18,7 +18,7 @@ from ticketing_server.raft.saves import Save
 from ticketing_server.table import batches
 from ticketing_server.table.batches import Run, TurnRun
 from ticketing_server.table.interface import WORK_MAX
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 from ticketing_server.table.python.work import fit_to_budget
 from ticketing_sim.program import Program
@@ -42,7 +42,7 @@ def ping(number: int) -> bytes:
     return encode(SPEC, "client", "ping", {"echo": number})
 
 
-def frames(link: Link, data: bytes) -> TurnRun:
+def frames(link: TableLink, data: bytes) -> TurnRun:
     commands, used, bad = wire.split(data, [])
     assert used == len(data)
     assert bad is None
@@ -67,8 +67,8 @@ def version_3_commands(number: int, *keys: bytes) -> list[Command]:
 def test_every_kind_of_run_survives_encoding_and_decoding() -> None:
     """The leader applies the original runs, and its followers apply the decoded ones."""
     new, old = (
-        Link(term=TERM, number=7, client=b"client 7"),
-        Link(TERM, 1 << 40, b"client 8", leaves=True),
+        TableLink(term=TERM, number=7, client=b"client 7"),
+        TableLink(TERM, 1 << 40, b"client 8", leaves=True),
     )
     set_fields = {"request_id": 5, "wait_ms": 1, "lease_ms": 2, "keys": [b"a", b"b"]}
     turn = [
@@ -90,14 +90,14 @@ def test_every_kind_of_run_survives_encoding_and_decoding() -> None:
 
 @starts_no_node
 def test_runs_of_an_unknown_connection_are_skipped() -> None:
-    gone = Link(term=TERM, number=7, client=b"client 7")
+    gone = TableLink(term=TERM, number=7, client=b"client 7")
     payload = batches.encode([frames(gone, acquire(1)), batches.detach(gone)])
     assert batches.decode(payload, TERM, {}) == []
 
 
 @starts_no_node
 def test_a_truncated_or_unknown_run_is_refused() -> None:
-    link = Link(term=TERM, number=7, client=b"client 7")
+    link = TableLink(term=TERM, number=7, client=b"client 7")
     runs = [batches.connect(link), frames(link, acquire(1)), batches.detach(link)]
     payload = batches.encode(runs)
     ends = [0]
@@ -118,7 +118,7 @@ def test_a_truncated_or_unknown_run_is_refused() -> None:
 
 @starts_no_node
 def test_a_run_after_its_connections_detach_is_refused() -> None:
-    link = Link(term=TERM, number=1, client=b"client 1")
+    link = TableLink(term=TERM, number=1, client=b"client 1")
     late = frames(link, acquire(1))
     for begun in ([], [batches.connect(link)]):
         payload = batches.encode([*begun, batches.detach(link), late])
@@ -129,7 +129,7 @@ def test_a_run_after_its_connections_detach_is_refused() -> None:
 @starts_no_node
 @pytest.mark.parametrize("requests", [1, 2, 3])
 def test_a_run_is_split_only_between_requests(requests: int) -> None:
-    link = Link(term=TERM, number=7, client=b"client 7")
+    link = TableLink(term=TERM, number=7, client=b"client 7")
     data = ping(1) + acquire(1) + ping(2) + ping(3) + acquire(2, b"longer") + acquire(3)
     run = frames(link, data + acquire(4) + ping(9))
     head, tail = batches.cut(run, requests)
@@ -149,7 +149,7 @@ def test_the_queue_fills_each_entry_up_to_the_work_limit_and_keeps_the_order() -
     """An entry is applied in one turn, so a larger one could delay heartbeats."""
     queue = TurnQueue()
     table = PythonTable(1)
-    link = Link(term=TERM, number=7, client=b"client 7")
+    link = TableLink(term=TERM, number=7, client=b"client 7")
     sent: list[Command] = []
     number = 0
     for count in (100, 300, 5000, 1, 409):
@@ -179,10 +179,10 @@ def test_a_quiet_client_is_in_the_next_entry_however_much_a_busy_one_sent() -> N
     """
     queue = TurnQueue()
     old, new = (
-        Link(term=TERM, number=7, client=b"client 7"),
-        Link(term=TERM, number=9, client=b"client 7"),
+        TableLink(term=TERM, number=7, client=b"client 7"),
+        TableLink(term=TERM, number=9, client=b"client 7"),
     )
-    quiet = Link(term=TERM, number=8, client=b"client 8")
+    quiet = TableLink(term=TERM, number=8, client=b"client 8")
     queue.add(frames(old, b"".join(acquire(number) for number in range(3000))))
     queue.add(batches.detach(old))
     queue.add(batches.connect(new))
@@ -209,7 +209,7 @@ def test_requests_that_each_fill_an_entry_do_not_starve_a_quiet_client(
     queue, table = TurnQueue(), PythonTable(1)
     operand = pack(">II", 0xFFFFFFFF, 60_000)
     sets = [(b"k", *(b"l%02d%02d" % (n, place) for place in range(15))) for n in range(16)]
-    links = [Link(term=0, number=number, client=b"client%2d" % number) for number in range(11)]
+    links = [TableLink(term=0, number=number, client=b"client%2d" % number) for number in range(11)]
     for link in links:
         table.apply(
             SECOND, [(link, [(wire.ACQUIRE_SET, bytes(8), operand, keys) for keys in sets])]
@@ -218,7 +218,7 @@ def test_requests_that_each_fill_an_entry_do_not_starve_a_quiet_client(
         cancels = frames(link, (pack(">BH", wire.CANCEL, 17) + bytes(16) + b"k") * 100)
         assert fit_to_budget(table, link, cancels.commands, budget=1)[1] > WORK_MAX
         queue.add(cancels)
-    quiet = Link(term=0, number=99, client=b"client99")
+    quiet = TableLink(term=0, number=99, client=b"client99")
     queue.add(frames(quiet, acquire(1)))
     assert quiet in [run.link for _ in range(entries_max) for run in queue.take(table)[0]]
 
@@ -230,7 +230,7 @@ def test_few_requests_are_still_limited_by_their_cost(sets: int, taken: int) -> 
     fields = {"request_id": 1, "wait_ms": 0, "lease_ms": 60_000, "keys": keys}
     frame = encode(SPEC, "client", "acquire_set", fields)
     for number in range(sets):
-        queue.add(frames(Link(TERM, number, b"client%2d" % number), frame))
+        queue.add(frames(TableLink(TERM, number, b"client%2d" % number), frame))
     runs, work = queue.take(PythonTable(1))
     assert (len(runs), work, queue.requests) == (taken, 19 * taken, sets - taken)
 
@@ -243,7 +243,7 @@ def test_the_cost_of_a_request_depends_on_the_table() -> None:
     unblock a multi-key request.
     """
     table = PythonTable(1)
-    link = Link(term=0, number=7, client=b"client 7")
+    link = TableLink(term=0, number=7, client=b"client 7")
     operand = pack(">II", 0xFFFFFFFF, 60_000)
     keys = tuple(b"%02d" % number for number in range(16))
 
@@ -265,7 +265,7 @@ def test_the_cost_of_a_request_depends_on_the_table() -> None:
 def test_a_run_above_the_size_limit_gets_an_entry_of_its_own() -> None:
     queue = TurnQueue()
     table = PythonTable(1)
-    link = Link(term=TERM, number=7, client=b"client 7")
+    link = TableLink(term=TERM, number=7, client=b"client 7")
     large = TurnRun(link, batches.FRAMES, bytes(BYTES_MAX + 1), [], 0)
     queue.add(large)
     queue.add(large)
@@ -313,7 +313,7 @@ def test_replicas_are_equal_whether_built_from_runs_payloads_or_images() -> None
     leader, follower = Replica(), Replica()
     random = Random(5)
     replies: list[tuple[int, bytes]] = []
-    links: dict[int, Link] = {}
+    links: dict[int, TableLink] = {}
     for index in range(1, 200):
         if index == 1:
             both = [Entry(index=1, term=1, kind=FOUND, stamp=0, payload=b"")]
@@ -326,7 +326,7 @@ def test_replicas_are_equal_whether_built_from_runs_payloads_or_images() -> None
             turn = []
             term = leader.term
             if len(links) < 4:
-                links[index] = Link(term, index, b"client%2d" % random.randrange(10))
+                links[index] = TableLink(term, index, b"client%2d" % random.randrange(10))
                 turn.append(batches.connect(links[index]))
             for link in links.values():
                 key = random.choice((b"a", b"b"))
@@ -367,8 +367,8 @@ def test_different_replies_give_different_checksums() -> None:
         replica = Replica()
         replica.apply(noop(index=1, term=1))
         one, two = (
-            Link(term=1, number=1, client=b"client 1"),
-            Link(term=1, number=2, client=b"client 2"),
+            TableLink(term=1, number=1, client=b"client 1"),
+            TableLink(term=1, number=2, client=b"client 2"),
         )
         turn = [batches.connect(one), batches.connect(two)]
         turn += [frames(one, acquire(1, b"a")), frames(two, acquire(1, key))]

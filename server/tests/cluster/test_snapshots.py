@@ -8,7 +8,6 @@ from ticketing_server.cluster import snapshot_file
 from ticketing_server.cluster.node import ClusterNode
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.values import SnapshotPolicy
-from ticketing_server.protocol.session import Session
 from ticketing_server.raft.configuration import Configuration
 from ticketing_server.raft.messages import Snapshot
 from ticketing_sim.program import Program
@@ -366,7 +365,6 @@ def test_a_node_does_not_start_with_a_missing_or_mismatched_snapshot(node_kind: 
             snapshot=None,
             entropy=random_numbers(1),
             wall_ms=lambda: 1,
-            sessions={4: Session},
             now_ns=0,
         )
     meta, image = snapshot_file.decode(host.disk.file or b"")
@@ -379,7 +377,6 @@ def test_a_node_does_not_start_with_a_missing_or_mismatched_snapshot(node_kind: 
             snapshot=other,
             entropy=random_numbers(1),
             wall_ms=lambda: 1,
-            sessions={4: Session},
             now_ns=0,
         )
 

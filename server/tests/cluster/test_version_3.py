@@ -32,7 +32,7 @@ class Version3Client:
         self.close = "no"
         self.number = host.adopt(self)
         host.node.serving.open(
-            self.number, host.peer(3), self.number.to_bytes(2, "big") * 16, host.now
+            self.number, host.peer(is_version_3=True), self.number.to_bytes(2, "big") * 16, host.now
         )
         host.turn()
         greeting, self.data = self.data, b""

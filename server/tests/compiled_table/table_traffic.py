@@ -13,7 +13,7 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.wire import Command
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 MS = 1_000_000
 FOREVER = 0xFFFFFFFF
@@ -63,7 +63,7 @@ class Traffic:
         self.random = Random(seed)
         self.index = self.term = self.number = 0
         self.stamp = self.random.choice((0, 1 << 40))
-        self.links: dict[bytes, Link] = {}
+        self.links: dict[bytes, TableLink] = {}
         self.requests: list[tuple[bytes, int, list[bytes]]] = []
         self.tickets: list[tuple[bytes, bytes]] = []
         """The known tickets, as (token, key) pairs."""
@@ -87,7 +87,7 @@ class Traffic:
         """
         self.index += 1
         self.number += 1
-        link = Link(self.term, self.number, b"collects", leaves=False)
+        link = TableLink(self.term, self.number, b"collects", leaves=False)
         operand = pack(">II", 0, 100)
         body = b"".join(frame(wire.ACQUIRE, self._new_id(), operand, key) for key in self.keys)
         run = pack(">QBI", link.number, batches.FRAMES, len(body)) + body
@@ -141,7 +141,7 @@ class Traffic:
         link = self.links.get(client)
         if link is None or draw.random() < 0.02:
             self.number += 1
-            link = Link(self.term, self.number, client, leaves=client == OLDER_CLIENT)
+            link = TableLink(self.term, self.number, client, leaves=client == OLDER_CLIENT)
             if self._may_share():
                 link.label, link.prefix = draw.choice(LABELS), draw.choice(PREFIXES)
             self.links[client] = link
@@ -162,7 +162,7 @@ class Traffic:
         """Whether to use the features of version 2. At version 1, that makes the entry invalid."""
         return self.version > 1 or self.random.random() < 0.002
 
-    def _readers(self, link: Link) -> bytes:
+    def _readers(self, link: TableLink) -> bytes:
         """Return a writer with a short lease and a group of readers, for one to three keys."""
         draw, body = self.random, b""
         for key in draw.sample(self.keys[:3], draw.choice((1, 1, 3))):
@@ -174,11 +174,11 @@ class Traffic:
             self.requests.append((link.client, request_id, [key]))
         return pack(">QBI", link.number, batches.FRAMES, len(body)) + body
 
-    def _frames(self, link: Link, count: int) -> bytes:
+    def _frames(self, link: TableLink, count: int) -> bytes:
         body = b"".join(self._request(link.client) for _ in range(count))
         return pack(">QBI", link.number, batches.FRAMES, len(body)) + body
 
-    def _crowd(self, link: Link) -> bytes:
+    def _crowd(self, link: TableLink) -> bytes:
         """Return a burst of acquire requests. The burst size is picked at random from `CROWD`."""
         operand = pack(">II", FOREVER, 1_000)
         body = b"".join(
@@ -235,7 +235,7 @@ class Traffic:
             return pack(">BHQ", wire.INSPECT, 8 + len(key), request_id) + key
         return b"P\0\x08" + request_id.to_bytes(8, "big")
 
-    def _older(self, link: Link) -> bytes:
+    def _older(self, link: TableLink) -> bytes:
         draw = self.random
         request_id = self._new_id().to_bytes(8, "big")
         keys = tuple(self._keys()[: draw.choice((1, 2, 3))])

@@ -8,7 +8,7 @@ import pytest
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.compiled import CompiledTable
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from tests.compiled_table.table_traffic import frame
 
@@ -22,7 +22,7 @@ def test_other_threads_go_on_while_an_image_is_read() -> None:
     table = CompiledTable(1)
     table.configure(Limits(), 0)
     inbox = table.inbox()
-    inbox.connect(Link(0, 1, b"a client"))
+    inbox.connect(TableLink(0, 1, b"a client"))
     operand = pack(">II", 0, 60_000)
     inbox.feed(1, b"".join(frame(wire.ACQUIRE, n, operand, b"%d" % n) for n in range(TICKETS)))
     inbox.turn(0)

@@ -8,7 +8,7 @@ import pytest
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.compiled import CompiledTable
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from tests.compiled_table.table_traffic import FOREVER, frame
 
@@ -57,7 +57,7 @@ class Client:
         self.table = CompiledTable(1)
         self.table.configure(Limits(), 0)
         self.inbox = self.table.inbox()
-        self.inbox.connect(Link(0, 1, b"a client", protocol=5))
+        self.inbox.connect(TableLink(0, 1, b"a client", protocol=5))
         self.now = 0
 
     def send(self, *frames: bytes) -> None:

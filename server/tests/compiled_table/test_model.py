@@ -14,7 +14,7 @@ from ticketing_server.protocol.limits import Limits, Term
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table import batches
 from ticketing_server.table.compiled import CompiledTable
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.image import dump
 
 from tests.table.model_machine import SETTINGS, Tables, feed_randomly
@@ -31,7 +31,7 @@ from tests.table.table_pair import (
 pytest.importorskip("ticketing_engine", reason="the package ticketing-engine isn't installed")
 
 
-def run_of(link: Link, command: Command) -> batches.TurnRun:
+def run_of(link: TableLink, command: Command) -> batches.TurnRun:
     op, _, operand, tail = command
     if op == CONNECT:
         return batches.connect(link)
@@ -40,7 +40,9 @@ def run_of(link: Link, command: Command) -> batches.TurnRun:
     if op == FORCE_RELEASE:
         # A real server uses connection number 0 for operator commands. The model gives that number
         # to a client, so use a different one here to avoid a clash.
-        return batches.force_release(operand, tail)._replace(link=Link(0, 1 << 32, link.client))
+        return batches.force_release(operand, tail)._replace(
+            link=TableLink(0, 1 << 32, link.client)
+        )
     kind = batches.COMMANDS if op == RELEASE_KEYS else batches.FRAMES
     return batches.TurnRun(link, kind, encoded(command), [command])
 

@@ -35,7 +35,7 @@ from ticketing_server.table.batches import (
 )
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 from ticketing_server.table.reports import Event
 
@@ -206,7 +206,7 @@ def test_both_expire_a_large_table_in_the_same_order() -> None:
     """The compiled table spreads this many deadlines over several heaps."""
     count, draw = 40_000, Random(1)
     replicas = Replica(), Replica(CompiledTable)
-    link = Link(1, 1, b"a client")
+    link = TableLink(1, 1, b"a client")
 
     def apply(payload: bytes, kind: int = BATCH) -> None:
         entry = Entry(
@@ -248,7 +248,7 @@ def test_both_keep_a_long_queue_in_order() -> None:
     draw, pair = Random(1), Pair()
     pair.add(encode_noop(Limits(), failover_grace_ms=0, token_floor=0), NOOP)
     for number in range(1, 6):
-        link = Link(1, number, b"a client")
+        link = TableLink(1, number, b"a client")
         pair.add(encode([connect(link)]))
         for request_id in draw.choices(range(1, 100), k=150):
             acquire = frame(wire.ACQUIRE, request_id, pack(">II", FOREVER, 20), b"k")
@@ -288,7 +288,7 @@ def run_random_bytes(seed: int, entries: int) -> int:
     for number in range(1, entries):
         data = b"".join(random_bytes(draw) for _ in range(draw.choice((1, 1, 3))))
         part, pongs = data[: draw.randrange(2 * len(data))], []
-        link = Link(1, number, b"client %d" % (number % 3), protocol=draw.choice((4, 5)))
+        link = TableLink(1, number, b"client %d" % (number % 3), protocol=draw.choice((4, 5)))
         commands, used, bad = wire.split(part, pongs, link.protocol if version > 1 else 4)
         read = pair.native.table.read_run(link, part)
         expected = None if bad or pongs else (len(commands), used)
@@ -331,7 +331,7 @@ def test_both_do_the_same_with_the_traffic_of_the_conformance_suite() -> None:
         )
         for number, sent in enumerate(recorded_frames(path, "up"), 1):
             if sent[0] == c.OP_HELLO:
-                link = Link(1, number, sent[4:12])
+                link = TableLink(1, number, sent[4:12])
                 pair.add(encode([connect(link)]))
             else:
                 answers |= {data[0] for _, data in pair.add(encode([frames(link, sent, [])]))}
@@ -369,7 +369,7 @@ def test_a_scan_does_not_copy_all_keys_first() -> None:
             payload=encode_noop(Limits(), failover_grace_ms=0, token_floor=0),
         )
     )
-    link = Link(1, 1, b"client 1")
+    link = TableLink(1, 1, b"client 1")
     replica.apply(Entry(index=2, term=1, kind=BATCH, stamp=0, payload=encode([connect(link)])))
 
     def acquire(*keys: bytes) -> None:

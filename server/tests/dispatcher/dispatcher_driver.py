@@ -8,8 +8,6 @@ import pytest
 from ticketing_server.dispatcher.interface import Output, Peer
 from ticketing_server.dispatcher.memory import MemoryDispatcher
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Session
-from ticketing_server.protocol.session_v3 import SessionV3
 from ticketing_spec import load_spec
 from ticketing_spec.codec import client_nonce, decode, encode, fingerprint, mac, split
 
@@ -71,7 +69,7 @@ class Driver:
 
     def __init__(self, limits: Limits | None = None, *secrets: Named) -> None:
         self.now = 1000 * SECOND
-        self.dispatcher = MemoryDispatcher(FIRST_TOKEN, {4: Session})
+        self.dispatcher = MemoryDispatcher(FIRST_TOKEN)
         self.configure(limits or Limits(), *secrets)
         self.peers: dict[int, Peered] = {}
         self.deadline: int | None = None
@@ -204,7 +202,7 @@ class DriverV3:
     """A dispatcher with version 3 connections. It records each connection's output."""
 
     def __init__(self, **limits: int) -> None:
-        self.dispatcher = MemoryDispatcher(1000, {3: SessionV3, 4: Session})
+        self.dispatcher = MemoryDispatcher(1000)
         self.now_ns = 5 * SECOND
         self.dispatcher.configure(replace(Limits(), **limits), [Named("s", SECRET)], self.now_ns)
         self.said: dict[int, bytes] = {}
@@ -232,7 +230,9 @@ class DriverV3:
 
     def open_v3(self, connection: int) -> None:
         entropy = connection.to_bytes(2, "big") * 16
-        self.dispatcher.open(connection, Peer("tcp", "127.0.0.1:9", 3), entropy, self.now_ns)
+        self.dispatcher.open(
+            connection, Peer("tcp", "127.0.0.1:9", is_version_3=True), entropy, self.now_ns
+        )
         self.turn()
         greeting = self.take(connection)
         fields = {"fingerprint": fingerprint(SPEC_V3, None)}

@@ -54,7 +54,7 @@ def test_waiters_leave_and_tickets_stay_when_the_connection_ends() -> None:
 
 def test_a_wrong_answer_waits_and_closes() -> None:
     driver = DriverV3()
-    driver.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, driver.now_ns)
+    driver.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", is_version_3=True), ENTROPY, driver.now_ns)
     driver.turn()
     assert len(driver.take(1)) == 28
     driver.turn((1, bytes(32)))
@@ -67,7 +67,7 @@ def test_a_wrong_answer_waits_and_closes() -> None:
 
 def test_the_handshake_timeout_is_a_bare_close() -> None:
     driver = DriverV3()
-    driver.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", 3), ENTROPY, driver.now_ns)
+    driver.dispatcher.open(1, Peer("tcp", "127.0.0.1:9", is_version_3=True), ENTROPY, driver.now_ns)
     driver.turn()
     driver.take(1)
     driver.advance(4_999)

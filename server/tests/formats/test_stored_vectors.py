@@ -19,7 +19,7 @@ from ticketing_server.storage.replaced import read_replaced, write_replaced
 from ticketing_server.table import batches
 from ticketing_server.table.compiled import CompiledTable
 from ticketing_server.table.interface import Replies, Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 from ticketing_spec.formats import codec
 
@@ -129,8 +129,8 @@ def test_noop() -> None:
 def test_batch() -> None:
     data, fields = VECTORS["batch/every-run"]
     new, old, frames, version3, forced, _ = (run["body"] for run in fields["runs"])
-    six = Link(4, 6, as_id(new["client_id"]), leaves=new["leaves"], **new["details"])
-    seven = Link(4, 7, as_id(old["client_id"]), leaves=old["leaves"])
+    six = TableLink(4, 6, as_id(new["client_id"]), leaves=new["leaves"], **new["details"])
+    seven = TableLink(4, 7, as_id(old["client_id"]), leaves=old["leaves"])
     # The version 3 client makes the same two acquire requests as the other client.
     acquires, _, _ = wire.split(frames["data"], [], 4)
     release = version3["commands"][2]["body"]
@@ -147,7 +147,7 @@ def test_batch() -> None:
     ]
     assert batches.encode(runs) == data
 
-    def shown(link: Link) -> tuple[object, ...]:
+    def shown(link: TableLink) -> tuple[object, ...]:
         return link.number, link.client, link.leaves, link.label, link.prefix
 
     assert [(shown(link), found) for link, found in batches.decode(data, 4, {})] == [

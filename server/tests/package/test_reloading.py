@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from ticketing_conformance.polling import eventually
-from ticketing_server import reloading
+from ticketing_server.reloading import files
 from ticketing_server.settings.secrets import read_secret_file
 from ticketing_server.testing import ServerThread, make_certificates
 
@@ -17,7 +17,7 @@ from tests.programs.servers import node_settings
 
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(reloading, "POLL_S", 0.02)
+    monkeypatch.setattr(files, "POLL_S", 0.02)
     made = tmp_path / "secrets"
     replace_file(made, f"{OLD}\n")
     return made
@@ -42,7 +42,7 @@ def test_a_broken_file_is_reported_until_it_is_repaired(
     def failing() -> list[str]:
         return re.findall(r'reload_failing{file="(.*)"} 1', server.get("/metrics"))
 
-    monkeypatch.setattr(reloading, "POLLS_PER_REMINDER", 2, raising=False)
+    monkeypatch.setattr(files, "POLLS_PER_REMINDER", 2, raising=False)
     pem = make_certificates(path.parent)
     texts = {"secret_file": OLD, "access_file": "default *"}
     texts |= dict.fromkeys(("admin_secret_file", "http_token_file", "cluster_secret_file"), NEW)
@@ -69,7 +69,7 @@ def test_a_broken_file_is_reported_until_it_is_repaired(
 def test_half_a_line_is_not_loaded(path: Path) -> None:
     loaded: list[bytes] = []
     failures: list[str] = []
-    watched = reloading.SecretFile(
+    watched = files.SecretFile(
         path,
         read_secret_file,
         read_secret_file(path),
@@ -85,7 +85,7 @@ def test_half_a_line_is_not_loaded(path: Path) -> None:
 
 def test_a_pipe_is_not_read_again(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    watched = reloading.SecretFile(tmp_path / "pipe", pytest.fail, "", pytest.fail, pytest.fail)
+    watched = files.SecretFile(tmp_path / "pipe", pytest.fail, "", pytest.fail, pytest.fail)
     asyncio.run(watched.poll())
     watched.reload()
 

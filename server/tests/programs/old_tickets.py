@@ -8,7 +8,7 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from tests.plain_client import PlainClient
 from tests.programs.durable_servers import write_snapshot
@@ -18,7 +18,7 @@ from tests.programs.servers import Server
 
 def write_old_requests(path: Path, requests: list[bytes], slots: int = 1) -> Replica:
     """Create a data directory in which one client sent these requests an hour ago."""
-    replica, link = Replica(), Link(1, 1, b"a client", protocol=c.PROTOCOL_VERSION)
+    replica, link = Replica(), TableLink(1, 1, b"a client", protocol=c.PROTOCOL_VERSION)
     runs = [batches.connect(link), batches.frames(link, b"".join(requests), [])]
     replica.apply(Entry(1, 1, NOOP, 0, encode_noop(Limits(), 0, 0)))
     replica.apply(Entry(2, 1, BATCH, 0, batches.encode(runs)))

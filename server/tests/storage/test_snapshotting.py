@@ -19,7 +19,7 @@ from ticketing_server.storage.directory import UnusableDirectory
 from ticketing_server.storage.store import Store
 from ticketing_server.storage.wal import read_log, segment_name
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from tests.storage.stores import (
     CLUSTER,
@@ -46,7 +46,7 @@ ENTRIES = (
             term=1,
             kind=BATCH,
             stamp=index * 10,
-            payload=batches.encode([batches.connect(Link(term=1, number=index, client=b""))]),
+            payload=batches.encode([batches.connect(TableLink(term=1, number=index, client=b""))]),
         )
         for index in range(3, 40)
     ),

@@ -5,7 +5,7 @@ from struct import pack
 from ticketing_server.protocol.commands import CONNECT_COMMAND
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.wire import ACQUIRE, RELEASE, Command
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 
 MS = 1_000_000
@@ -19,7 +19,7 @@ class CommandRig:
         self.table = PythonTable(1 << 40)
         self.table.configure(Limits(), 0)
         self.now = 1 << 50
-        self.link = Link(0, 1, b"client01")
+        self.link = TableLink(0, 1, b"client01")
         self.table.apply(self.now, [(self.link, [CONNECT_COMMAND])])
         self.next_id = 1
 
@@ -32,7 +32,7 @@ class CommandRig:
         self.next_id += 1
         return (RELEASE, self.next_id.to_bytes(8, "big"), token, key)
 
-    def apply(self, commands: list[Command], link: Link | None = None) -> bytes:
+    def apply(self, commands: list[Command], link: TableLink | None = None) -> bytes:
         link = link or self.link
         self.table.apply(self.now, [(link, commands)])
         data = b"".join(link.out)

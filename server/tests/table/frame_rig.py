@@ -5,7 +5,7 @@ from typing import Any
 
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.table.interface import Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 from tests.table.table_pair import read_replies, u64
 
@@ -33,7 +33,7 @@ class FrameRig:
     def __init__(self, table: Table, held_keys: int = 1_000_000, **hello: Any) -> None:
         table.configure(Limits(held_keys=held_keys), 0)
         self.table, self.inbox, self.now = table, table.inbox(), 0
-        self.inbox.connect(Link(0, 1, b"a client", **{"protocol": 5} | hello))
+        self.inbox.connect(TableLink(0, 1, b"a client", **{"protocol": 5} | hello))
 
     def turn(self, *frames: bytes) -> list[Any]:
         assert self.inbox.feed(1, b"".join(frames)) is None

@@ -7,7 +7,7 @@ from unittest.mock import patch
 from ticketing_server.protocol.commands import CONNECT_COMMAND
 from ticketing_server.protocol.limits import Limits, Term
 from ticketing_server.protocol.wire import ACQUIRE, ACQUIRE_LIMITED, ACQUIRE_SET, Command
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python import grants
 from ticketing_server.table.python.image import dump
 from ticketing_server.table.python.table import PythonTable
@@ -27,8 +27,8 @@ def acquire(number: int, *keys: bytes, wait_ms: int = FOREVER, lease_ms: int = 9
 def full_table() -> PythonTable:
     """Return a table that is in its second term and contains every kind of state."""
     table = PythonTable(1)
-    old = Link(1, 7, b"client01")
-    leaver = Link(1, 8, b"client02", leaves=True)
+    old = TableLink(1, 7, b"client01")
+    leaver = TableLink(1, 8, b"client02", leaves=True)
     table.begin_term(Term(1, Limits(restart_grace_ms=1)), T0)
     table.apply(T0, [(old, [CONNECT_COMMAND]), (leaver, [CONNECT_COMMAND])])
     table.apply(T0 + 2 * MS, [(old, [acquire(1, b"a"), acquire(2, b"b", b"c")])])
@@ -36,7 +36,7 @@ def full_table() -> PythonTable:
         T0 + 3 * MS, [(old, [acquire(3, b"a", wait_ms=7_000)]), (leaver, [acquire(1, b"c")])]
     )
     table.begin_term(Term(2, Limits(), failover_grace_ms=4_000, token_floor=1 << 50), T0 + 4 * MS)
-    new = Link(2, 7, b"client03")
+    new = TableLink(2, 7, b"client03")
     table.apply(T0 + 5 * MS, [(new, [CONNECT_COMMAND, acquire(1, b"b", lease_ms=1_000)])])
     return table
 
@@ -45,7 +45,7 @@ def sharing_table() -> PythonTable:
     """Return a table of version 2, with shared tickets, a waiting reader and a pending key."""
     table = PythonTable(1)
     table.begin_term(Term(1, Limits(), table_version=2), T0)
-    link = Link(1, 7, b"client01", label="é".encode(), prefix=b"k")
+    link = TableLink(1, 7, b"client01", label="é".encode(), prefix=b"k")
     operand = pack(">II", FOREVER, 9_000)
     sharers = [
         (ACQUIRE_LIMITED, number.to_bytes(8, "big"), operand, pack(">H", limit) + b"k")

@@ -12,7 +12,7 @@ from ticketing_server.protocol.commands import (
 )
 from ticketing_server.protocol.limits import Limits, Term
 from ticketing_server.protocol.wire import INSPECT, Command
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python import expiry, grants
 from ticketing_server.table.python.image import dump
 from ticketing_server.table.python.queues import ENDED
@@ -107,20 +107,20 @@ class Side:
 
     def __init__(self, table: PythonTable) -> None:
         self.table = table
-        self.links: dict[str, Link] = {}
+        self.links: dict[str, TableLink] = {}
         for link in table.connections.values():
             self.links[self.name_of(link)] = link
 
     @staticmethod
-    def name_of(link: Link) -> str:
+    def name_of(link: TableLink) -> str:
         return f"{link.term}.{link.number}.{number_of(link.client)}"
 
-    def link(self, name: str, label: bytes = b"", prefix: bytes = b"") -> Link:
+    def link(self, name: str, label: bytes = b"", prefix: bytes = b"") -> TableLink:
         """Return the named connection, creating it if necessary."""
         if name not in self.links:
             term, number, client = (0, 0, 0) if name == OPERATOR else map(int, name.split("."))
             leaves = client == VERSION_3_CLIENT
-            self.links[name] = Link(
+            self.links[name] = TableLink(
                 term, number, u64(client), leaves=leaves, label=label, prefix=prefix
             )
         return self.links[name]
@@ -221,7 +221,7 @@ class TablePair:
     def label_and_prefix(self, name: str, client: int) -> tuple[bytes, bytes]:
         return b"", b""
 
-    def link(self, side: Side, name: str) -> Link:
+    def link(self, side: Side, name: str) -> TableLink:
         return side.link(name, *self.hellos.get(name, ()))
 
     def connection(self, name: str) -> Connection:

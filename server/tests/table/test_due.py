@@ -22,7 +22,7 @@ from ticketing_server.protocol.wire import (
     RELEASED,
     TIMED_OUT,
 )
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.expiry import QUIET_WAITERS_MAX, WORK_PER_END, WORK_PER_TURN
 from ticketing_server.table.python.image import dump
 from ticketing_server.table.python.state import WAITERS_PER_REQUEST_ID
@@ -76,7 +76,7 @@ def test_the_key_of_a_lease_that_is_over_is_free() -> None:
 def test_the_key_of_an_expired_lease_goes_to_the_first_waiter() -> None:
     bench = CommandRig()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
-    other = Link(0, 2, b"client02")
+    other = TableLink(0, 2, b"client02")
     bench.apply([CONNECT_COMMAND], other)
     bench.apply([bench.acquire(LAST)], other)
     bench.now += 500 * MS
@@ -97,7 +97,7 @@ def test_a_backlog_of_expired_leases_does_not_delay_a_waiter(
     bench.apply([bench.acquire(b"busy") for _ in range(other_waiters)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     bench.apply([bench.acquire(b"k", lease_ms=lease_ms)])
-    other = Link(0, 2, b"client02")
+    other = TableLink(0, 2, b"client02")
     bench.apply([CONNECT_COMMAND, bench.acquire(b"k", wait_ms=wait_ms)], other)
     bench.now += 500 * MS
     assert bench.apply([], other) == b""
@@ -112,7 +112,7 @@ def test_during_a_backlog_every_connection_gets_its_turn() -> None:
     bench.apply([bench.acquire(b"busy") for _ in range(MANY)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
     for number in range(2, WORK_PER_TURN):
-        link = Link(0, number, b"%08d" % number)
+        link = TableLink(0, number, b"%08d" % number)
         bench.apply([CONNECT_COMMAND, bench.acquire(b"busy")], link)
     bench.apply([bench.acquire(LAST)], link)
     bench.now += 500 * MS
@@ -128,7 +128,7 @@ def test_during_a_backlog_blocked_sets_do_not_hide_a_later_waiter() -> None:
     bench = CommandRig()
     bench.apply([bench.acquire(b"busy") for _ in range(MANY)])
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
-    other = Link(0, 2, b"client02")
+    other = TableLink(0, 2, b"client02")
     operand, keys = pack(">II", FOREVER, 30_000), (b"busy", *(b"x%02d" % n for n in range(15)))
     sets = [(ACQUIRE_SET, b"%08d" % number, operand, keys) for number in range(20)]
     bench.apply([CONNECT_COMMAND, *sets, bench.acquire(LAST)], other)
@@ -139,7 +139,7 @@ def test_during_a_backlog_blocked_sets_do_not_hide_a_later_waiter() -> None:
 def test_during_a_backlog_a_connection_with_many_waiters_is_served_too() -> None:
     bench = CommandRig()
     bench.apply([bench.acquire(b"%d" % number, lease_ms=500) for number in range(MANY)])
-    other = Link(0, 2, b"client02")
+    other = TableLink(0, 2, b"client02")
     waits = [bench.acquire(b"busy") for _ in range(QUIET_WAITERS_MAX + 1)]
     bench.apply([CONNECT_COMMAND, *waits, bench.acquire(LAST)], other)
     bench.now += 500 * MS
@@ -160,7 +160,7 @@ def test_leases_that_are_over_fill_no_limit() -> None:
 def test_many_waiters_of_a_connection_that_ended_are_passed_over_soon() -> None:
     """If a connection with many waiters closes, the table detaches the waiters in batches."""
     bench = CommandRig()
-    gone = Link(0, 2, b"client02")
+    gone = TableLink(0, 2, b"client02")
     bench.apply([bench.acquire(b"k")])
     bench.apply([CONNECT_COMMAND, *(bench.acquire(b"k") for _ in range(MANY))], gone)
     bench.apply([bench.acquire(b"k")])
@@ -200,7 +200,7 @@ def test_a_table_from_an_image_does_as_much_in_a_turn() -> None:
     towards the work budget, or replicas would diverge.
     """
     table = PythonTable(1)
-    gone = Link(0, 2, b"client02")
+    gone = TableLink(0, 2, b"client02")
     operand = pack(">II", FOREVER, 500)
     table.apply(0, [(gone, [CONNECT_COMMAND, (ACQUIRE, bytes(8), operand, b"short")])])
     ticket = table.ticket_of(b"short")

@@ -14,7 +14,7 @@ from struct import pack
 from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMAND
 from ticketing_server.protocol.wire import ACQUIRE_SET, Command
 from ticketing_server.table.deadlines import NEVER
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.expiry import WORK_PER_END, WORK_PER_TURN
 
 from tests.table.command_rig import FOREVER, MS, CommandRig
@@ -80,7 +80,7 @@ def test_passing_detached_waiters_over_costs_the_same_however_many_there_are() -
 
     def cost(detached: int) -> float:
         bench = CommandRig()
-        gone = Link(0, 2, b"client02")
+        gone = TableLink(0, 2, b"client02")
         bench.apply([bench.acquire(b"k")])
         bench.apply([CONNECT_COMMAND] + [bench.acquire(b"k") for _ in range(detached)], gone)
         bench.apply([bench.acquire(b"k") for _ in range(10)])

@@ -19,7 +19,7 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.wire import (
     ACQUIRE,
 )
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 from ticketing_spec.locking.commands import FOREVER
 from ticketing_spec.locking.state import MS
@@ -77,7 +77,7 @@ def test_a_wait_may_last_longer_than_its_reply_can_tell() -> None:
     """
     table = PythonTable(FIRST_TOKEN)
     table.configure(Limits(), 0)
-    holder, waiter = (Link(0, number, u64(number)) for number in (1, 2))
+    holder, waiter = (TableLink(0, number, u64(number)) for number in (1, 2))
     for link in (holder, waiter):
         acquire = (ACQUIRE, u64(1), pack(">II", FOREVER, 1_000), b"k")
         table.apply(0, [(link, [CONNECT_COMMAND]), (link, [acquire])])

@@ -6,7 +6,7 @@ import pytest
 from ticketing_server.protocol.limits import Limits, Term
 from ticketing_server.table import batches
 from ticketing_server.table.interface import WORK_MAX, Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 
 from tests.table.frame_rig import FrameRig, acquire, frame, release
@@ -118,10 +118,10 @@ class TestNewRequests:
     def test_are_invalid_on_a_version_4_connection(self, table: Table, request_: bytes) -> None:
         """REQ-HELLO-OLDER"""
         assert FrameRig(table, protocol=4).inbox.feed(1, request_[:1]) == (b"", request_[:1])
-        assert table.read_run(Link(0, 1, b"a client", protocol=4), request_) is None
+        assert table.read_run(TableLink(0, 1, b"a client", protocol=4), request_) is None
 
     def test_are_invalid_in_a_log_of_version_1(self, table: Table, request_: bytes) -> None:
-        link = Link(1, 1, b"a client", protocol=5, label=b"a label")
+        link = TableLink(1, 1, b"a client", protocol=5, label=b"a label")
         table.begin_term(Term(1, Limits()), 0)
         assert table.read_run(link, request_) is None
         old, image = batches.connect(link, 1), b"".join(table.pieces())
@@ -133,7 +133,7 @@ class TestNewRequests:
 
 def test_a_prefix_is_never_left_out_of_the_log() -> None:
     with pytest.raises(ValueError, match="a prefix needs table version 2"):
-        batches.connect(Link(1, 1, b"a client", prefix=b"team/"), 1)
+        batches.connect(TableLink(1, 1, b"a client", prefix=b"team/"), 1)
 
 
 def test_the_version_only_rises_and_decides_on_the_image(table: Table) -> None:

@@ -10,7 +10,7 @@ from ticketing_server.protocol.commands import CONNECT_COMMAND, DISCONNECT_COMMA
 from ticketing_server.protocol.limits import TOKEN_FLOOR_END, Limits, Term
 from ticketing_server.protocol.wire import ACQUIRE, EXTEND, RELEASE, Command
 from ticketing_server.table.deadlines import NEVER
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.expiry import WORK_PER_END, WORK_PER_TURN
 from ticketing_server.table.python.table import PythonTable
 
@@ -35,18 +35,18 @@ class Terms:
         number = self.table.term + 1
         self.table.begin_term(Term(number, Limits(), **fields), self.now)
 
-    def connect(self, client: int, *, leaves: bool = False) -> Link:
+    def connect(self, client: int, *, leaves: bool = False) -> TableLink:
         number = len(self.table.connections)
-        link = Link(self.table.term, number, client.to_bytes(8, "big"), leaves=leaves)
+        link = TableLink(self.table.term, number, client.to_bytes(8, "big"), leaves=leaves)
         self.apply(link, CONNECT_COMMAND)
         return link
 
-    def apply(self, link: Link | None = None, *commands: Command) -> list[tuple[object, ...]]:
+    def apply(self, link: TableLink | None = None, *commands: Command) -> list[tuple[object, ...]]:
         """Apply the commands at the current time, and return the connection's new replies."""
         self.table.apply(self.now, [(link, commands)] if link else [])
         return self.replies(link) if link else []
 
-    def replies(self, link: Link) -> list[tuple[object, ...]]:
+    def replies(self, link: TableLink) -> list[tuple[object, ...]]:
         data = b"".join(link.out)
         link.out.clear()
         return read_replies(data)

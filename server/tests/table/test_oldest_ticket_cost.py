@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 from ticketing_server.protocol import wire
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 
 
@@ -26,7 +26,7 @@ class CountedKeys(dict[bytes, Any]):
     ("op", "limit"), [(wire.ACQUIRE, b""), (wire.ACQUIRE_LIMITED, b"\0\2")], ids=["lock", "shared"]
 )
 def test_one_key_is_read(op: int, limit: bytes) -> None:
-    table, link = PythonTable(1), Link(0, 1, b"a client")
+    table, link = PythonTable(1), TableLink(0, 1, b"a client")
     for now_ns in range(1, 1000):
         number = pack(">Q", now_ns)
         table.apply(now_ns, [(link, [(op, number, pack(">II", 0, 1000), limit + number)])])

@@ -2,11 +2,11 @@
 
 from hypothesis import given
 from hypothesis import strategies as st
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python import queues
 from ticketing_server.table.python.queues import Line, Queue, Waiter
 
-LINK = Link(0, 1, bytes(8))
+LINK = TableLink(0, 1, bytes(8))
 
 
 def join(queue: Queue, joined: int) -> Waiter:

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from ticketing_server.protocol.commands import CONNECT_COMMAND
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.image import dump, pieces
 from ticketing_server.table.python.table import PythonTable
 
@@ -48,7 +48,7 @@ def test_round_trip() -> None:
 def test_an_image_is_of_the_table_as_it_was_when_it_was_begun() -> None:
     table = PythonTable(1)
     table.configure(Limits(), T0)
-    link = Link(0, 1, b"client01")
+    link = TableLink(0, 1, b"client01")
     held = [acquire(number, b"%d" % (number * 7919 % 10_007)) for number in range(1, 5_000)]
     both = acquire(5_000, b"x", b"y")
     table.apply(T0, [(link, [CONNECT_COMMAND, *held, both, acquire(5_001, b"x"), held[0]])])
@@ -78,7 +78,7 @@ def test_tables_in_the_same_state_have_the_same_image() -> None:
     for order in ((1, 2, 3), (3, 1, 2)):
         table = PythonTable(1)
         table.configure(Limits(), T0)
-        links = {number: Link(0, number, b"client%02d" % number) for number in order}
+        links = {number: TableLink(0, number, b"client%02d" % number) for number in order}
         for number in order:
             table.apply(T0, [(links[number], [CONNECT_COMMAND])])
         for number in order:
@@ -103,7 +103,7 @@ def test_all_limits_are_in_an_image() -> None:
 def test_a_refused_connection_stays_refused() -> None:
     table = PythonTable(1)
     table.configure(Limits(), T0)
-    link = Link(0, 1, b"client01")
+    link = TableLink(0, 1, b"client01")
     table.apply(T0, [(link, [CONNECT_COMMAND]), (link, [acquire(1, b"k", lease_ms=0)])])
     assert link.broken
     loaded = PythonTable.load(dump(table))
@@ -163,7 +163,7 @@ def test_a_large_table_takes_a_small_multiple_of_its_bytes() -> None:
     """
     table = PythonTable(1)
     table.configure(Limits(), T0)
-    link = Link(0, 1, b"client01")
+    link = TableLink(0, 1, b"client01")
     keys = [b"%06d" % number for number in range(20_000)]
     table.apply(T0, [(link, [CONNECT_COMMAND])])
     table.apply(T0, [(link, [acquire(n, key) for n, key in enumerate(keys, 1)])])

@@ -9,7 +9,7 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import BATCH, NOOP, Entry
 from ticketing_server.table import batches
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.reports import Event
 
 from tests.compiled_table.table_traffic import FOREVER, frame, set_of
@@ -75,7 +75,7 @@ class World:
 
     def elect(self) -> None:
         self._term += 1
-        self._link = Link(self._term, 1, b"a client")
+        self._link = TableLink(self._term, 1, b"a client")
         self._append(NOOP, encode_noop(Limits(), c.FAILOVER_GRACE_MS, 0))
         self._append(BATCH, batches.encode([batches.connect(self._link)]))
 

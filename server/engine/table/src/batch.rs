@@ -10,7 +10,8 @@ use crate::wire::{self, Command, Frame};
 
 /// A run of version 4 or 5 frames, as they were received.
 pub const FRAMES: u8 = 0;
-/// A connection opens. The body is the client id, `Link::leaves`, and perhaps a label and a prefix.
+/// A connection opens. The body is the client id, `TableLink::leaves`, and perhaps a label and a
+/// prefix.
 pub const CONNECT: u8 = 1;
 /// A connection has closed. The body is empty.
 pub const DETACH: u8 = 2;

@@ -10,7 +10,7 @@ use crate::batch::{Batch, COMMANDS, CONNECT, FORCED, FRAMES, label_and_prefix};
 use crate::constants_gen::{DROP_OPERATOR, ERROR_BAD_FRAME, ERROR_LEASE_TOO_LONG, LEASE_MS_MAX};
 use crate::counts::{Answer, End, Event, Op, WaitOutcome};
 use crate::keys::KeyRefs;
-use crate::queues::{Link, Waiter};
+use crate::queues::{TableLink, Waiter};
 use crate::slab::NONE;
 use crate::table::{MS, Table};
 use crate::wire::{self, Command, LEASE_BYTES, LIMIT_BYTES, SET_KEYS_MAX};
@@ -90,7 +90,7 @@ impl Table {
             if run.kind == CONNECT {
                 let command = &batch.commands[run.begin];
                 let tail = command.tail(&batch.data);
-                let mut link = Link::new(term, run.number, command.operand, tail[0] != 0);
+                let mut link = TableLink::new(term, run.number, command.operand, tail[0] != 0);
                 if let Some((label, prefix)) = label_and_prefix(&tail[1..]) {
                     link.set_label_and_prefix(label, prefix);
                 }

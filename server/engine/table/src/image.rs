@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 use crate::constants_gen::{KEY_BYTES_MAX, LABEL_BYTES_MAX};
 use crate::keys::{KeyRefs, Keys};
-use crate::queues::{ENDED, Link, Waiter};
+use crate::queues::{ENDED, TableLink, Waiter};
 use crate::slab::NONE;
 use crate::table::{Limits, SHARING_VERSION, TABLE_VERSION, Table, Ticket};
 use crate::wire;
@@ -333,7 +333,7 @@ impl Loader<'_> {
         self.number = number;
         self.check(before.is_none_or(|before| before < number), "out of order")?;
         self.check(flags <= LEAVES + IS_BROKEN + IS_CURRENT, "unknown flags")?;
-        let mut link = Link::new(table.term, number, client, flags & LEAVES != 0);
+        let mut link = TableLink::new(table.term, number, client, flags & LEAVES != 0);
         link.is_broken = flags & IS_BROKEN != 0;
         if table.version >= SHARING_VERSION {
             let label = self
@@ -457,13 +457,17 @@ impl Loader<'_> {
             table.connections.get(&number).copied().unwrap_or(NONE)
         } else {
             self.check(term < table.term || term == ENDED, "its term is invalid")?;
-            let add = || table.links.add(Link::new(term, number, client, leaves));
+            let add = || {
+                table
+                    .links
+                    .add(TableLink::new(term, number, client, leaves))
+            };
             *self
                 .closed_links
                 .entry((term, number, client))
                 .or_insert_with(add)
         };
-        let matches_waiter = |link: &Link| link.leaves == leaves && link.client == client;
+        let matches_waiter = |link: &TableLink| link.leaves == leaves && link.client == client;
         self.check(
             table.links.get(link).is_some_and(matches_waiter),
             "doesn't match its connection",

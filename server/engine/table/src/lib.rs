@@ -46,7 +46,7 @@
 //!
 //! ```text
 //! key bytes ─► KeyCell ─┬─► oldest Ticket ─► Holders (if shared) ─► the key's Tickets, by token
-//!                       └─► Queue ─► Waiters, by arrival ─► Link ─► pending replies
+//!                       └─► Queue ─► Waiters, by arrival ─► TableLink ─► pending replies
 //! ```
 //!
 //! Tickets and waiters point back to their cells. Each waiter is also in a list of all waiters, in

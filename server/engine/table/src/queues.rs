@@ -1,4 +1,4 @@
-//! Connections (`Link`), waiters and per-key queues.
+//! Connections (`TableLink`), waiters and per-key queues.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -10,15 +10,15 @@ use crate::keys::KeyRefs;
 use crate::ordered::Ordered;
 use crate::slab::{NONE, Slab};
 
-/// A sentinel value for `Link::term`. It marks a connection that closed in the current term but
-/// still has waiters.
+/// A sentinel value for `TableLink::term`. It marks a connection that closed in the current term
+/// but still has waiters.
 pub const ENDED: u64 = u64::MAX;
 
 /// The number of waiters that fit into the index of `WaitersByRequest` before it is split.
 const INDEX_YOUNG_MAX: usize = 1792;
 
 /// A connection, as the lock table sees it.
-pub struct Link {
+pub struct TableLink {
     /// The term in which the connection opened, or `ENDED`. If it differs from the table's term,
     /// the link's waiters are held back.
     pub term: u64,
@@ -48,9 +48,9 @@ pub struct Link {
     label_bytes: u8,
 }
 
-impl Link {
+impl TableLink {
     pub fn new(term: u64, number: u64, client: u64, leaves: bool) -> Self {
-        Link {
+        TableLink {
             term,
             number,
             client,

@@ -9,7 +9,7 @@ use crate::contention::Contention;
 use crate::counts::{Counts, End, Event, Hold};
 use crate::deadlines::{Deadlines, NEVER};
 use crate::keys::{KeyRefs, Keys};
-use crate::queues::{Line, Link, Queue, Waiter, WaitersByRequest};
+use crate::queues::{Line, Queue, TableLink, Waiter, WaitersByRequest};
 use crate::sharing::Sharing;
 use crate::slab::{NONE, Slab};
 use crate::spare::BufferPool;
@@ -101,7 +101,7 @@ pub struct Table {
     pub waiting: WaitersByRequest,
     pub sharing: Sharing,
     /// The open connections, and the closed ones that still have waiters or are in `dirty`.
-    pub links: Slab<Link>,
+    pub links: Slab<TableLink>,
     /// The links of this term's open connections, by connection number.
     pub connections: HashMap<u64, u32>,
     /// The link of each client's current connection, by client id. It gets the `dropped` frames.

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from ticketing_server.cluster.entries import BYTES_MAX, REQUESTS_MAX
 from ticketing_server.table.batches import RUN_BYTES, TurnRun, cut
 from ticketing_server.table.interface import SHARE_MAX, WORK_MAX, Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 
 class TurnQueue:
@@ -73,7 +73,7 @@ class TurnQueue:
         self._runs.clear()
         self.requests = self.size = 0
 
-    def outstanding(self, link: Link) -> int:
+    def outstanding(self, link: TableLink) -> int:
         """Return how many requests from this connection's client have yet to be applied."""
         return self._outstanding.get(link.client, 0)
 

@@ -6,7 +6,7 @@ from ticketing_server.dispatcher.interface import Peer
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.auth import Secrets
 from ticketing_server.protocol.session import ClientSession, Closing, Welcome
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 LANGUAGES = frozenset(("c", "csharp", "go", "java", "javascript", "python", "ruby", "rust"))
 CLOSE_REASONS = {
@@ -79,7 +79,7 @@ class Connection:
         self.peer = peer
         self.session = session
         self.state = GREETED
-        self.link: Link | None = None
+        self.link: TableLink | None = None
         """The link that represents this connection in the lock table, or None until the handshake
         is complete."""
         self.hello_number = 0
@@ -121,11 +121,11 @@ class Connection:
         self.secret_value = welcome.secret_value
         self.prefix = secrets.prefix_of(welcome.secret_value)
 
-    def new_link(self, client: bytes) -> Link:
+    def new_link(self, client: bytes) -> TableLink:
         """Replace `link` with a link that the lock table doesn't know yet, and return it."""
         if self.prefix is None:
             raise AssertionError("a client without an access rule was admitted")
-        self.link = Link(
+        self.link = TableLink(
             0,
             self.number,
             client,

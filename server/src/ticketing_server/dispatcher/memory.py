@@ -3,7 +3,7 @@
 See `interface.Dispatcher` for how a driver uses it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from ticketing_server.dispatcher.base import PART_BYTES, BaseDispatcher
@@ -14,10 +14,10 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.auth import NamedSecret
 from ticketing_server.protocol.limits import Limits
-from ticketing_server.protocol.session import Closing, Session, SessionFactory
+from ticketing_server.protocol.session import Closing, Session
 from ticketing_server.table.deadlines import NEVER
 from ticketing_server.table.interface import Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.table import PythonTable
 
 PART_BYTES_OF_SETS = 1024
@@ -42,14 +42,8 @@ class MemoryDispatcher(BaseDispatcher):
     `first_token` must be higher than any token granted by a previous server run.
     """
 
-    def __init__(
-        self,
-        first_token: int,
-        sessions: Mapping[int, SessionFactory],
-        table_type: type[Table] = PythonTable,
-    ) -> None:
-        """`sessions` maps each protocol version to its session factory."""
-        super().__init__(sessions)
+    def __init__(self, first_token: int, table_type: type[Table] = PythonTable) -> None:
+        super().__init__()
         self.table = table_type(first_token)
         self._inbox = self.table.inbox()
         self.late = self._inbox.late
@@ -115,10 +109,10 @@ class MemoryDispatcher(BaseDispatcher):
 
     # Connections
 
-    def _connected(self, connection: Connection, link: Link) -> None:
+    def _connected(self, connection: Connection, link: TableLink) -> None:
         self._inbox.connect(link)
 
-    def _receive(self, connection: Connection, link: Link, data: bytes) -> None:
+    def _receive(self, connection: Connection, link: TableLink, data: bytes) -> None:
         session = connection.session
         if isinstance(session, Session):
             # From the end of the handshake, the inbox parses the frames.
@@ -147,7 +141,7 @@ class MemoryDispatcher(BaseDispatcher):
                 raise AssertionError(f"the two frame parsers disagree about {invalid[:32]!r}")
             self._close(fed, Closing(c.ERROR_BAD_FRAME, bad.text, bad.request_id))
 
-    def _disconnected(self, connection: Connection, link: Link) -> None:
+    def _disconnected(self, connection: Connection, link: TableLink) -> None:
         self._inbox.detach(link.number)
 
     def _force_release(self, token: bytes, key: bytes) -> bool:

@@ -6,7 +6,7 @@ that involves time or other connections, such as connection takeover, access and
 Ordinary requests of versions 4 and 5 bypass the session, and are read in batches with `wire`.
 """
 
-from collections.abc import Callable, Container
+from collections.abc import Container
 from typing import NamedTuple, Protocol
 
 from ticketing_server.protocol import auth, wire
@@ -154,10 +154,6 @@ class ClientSession(Protocol):
         The dispatcher calls this when the node loses leadership. Only version 3 clients get these
         replies.
         """
-
-
-type SessionFactory = Callable[[bytes, ModeAndSlot], ClientSession]
-"""A function that creates a session from random bytes and the server's mode and slot."""
 
 
 class Session:

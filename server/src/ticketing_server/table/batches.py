@@ -20,7 +20,7 @@ from ticketing_server.protocol.commands import (
 )
 from ticketing_server.protocol.limits import SHARING_VERSION, TABLE_VERSION
 from ticketing_server.protocol.wire import Command
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 FRAMES = 0
 """The `TurnRun` kind for version 4 and 5 requests.
@@ -48,7 +48,7 @@ _CONNECT = Struct(">8s?")
 RUN_BYTES = _RUN.size
 """The size of an encoded `TurnRun` header, in bytes."""
 
-type Run = tuple[Link, Sequence[Command]]
+type Run = tuple[TableLink, Sequence[Command]]
 """A run in parsed form only."""
 
 
@@ -58,7 +58,7 @@ class TurnRun(NamedTuple):
     Holds both the encoded form, for the log, and the parsed commands.
     """
 
-    link: Link
+    link: TableLink
     kind: int
     body: bytes
     commands: list[Command]
@@ -71,7 +71,7 @@ class TurnRun(NamedTuple):
     """The number of commands in `body`."""
 
 
-new_run: Callable[[tuple[Link, int, bytes, list[Command], int]], TurnRun] = partial(
+new_run: Callable[[tuple[TableLink, int, bytes, list[Command], int]], TurnRun] = partial(
     tuple.__new__, TurnRun
 )
 """Creates a `TurnRun` faster than the constructor does."""
@@ -83,7 +83,7 @@ def encode(runs: Iterable[TurnRun]) -> bytes:
     return b"".join([pack(link.number, kind, len(body)) + body for link, kind, body, _, _ in runs])
 
 
-def connect(link: Link, table_version: int = TABLE_VERSION) -> TurnRun:
+def connect(link: TableLink, table_version: int = TABLE_VERSION) -> TurnRun:
     """Return a `TurnRun` that records a new connection in a term of this table version.
 
     Raise ValueError if the link has a prefix that such a table would ignore.
@@ -97,14 +97,14 @@ def connect(link: Link, table_version: int = TABLE_VERSION) -> TurnRun:
     return TurnRun(link, CONNECT, body, [CONNECT_COMMAND])
 
 
-def label_and_prefix(link: Link) -> bytes:
+def label_and_prefix(link: TableLink) -> bytes:
     """Encode a link's label and prefix, for a run or an image."""
     return b"%c%b%c%b" % (len(link.label), link.label, len(link.prefix), link.prefix)
 
 
-def _read_connect(body: bytes, term: int, number: int, table_version: int) -> Link:
+def _read_connect(body: bytes, term: int, number: int, table_version: int) -> TableLink:
     client, leaves = _CONNECT.unpack_from(body)
-    link = Link(term, number, client, leaves=leaves)
+    link = TableLink(term, number, client, leaves=leaves)
     if more := body[_CONNECT.size :]:
         link.label = more[1 : 1 + more[0]]
         link.prefix = more[2 + more[0] :]
@@ -114,23 +114,23 @@ def _read_connect(body: bytes, term: int, number: int, table_version: int) -> Li
     return link
 
 
-def detach(link: Link) -> TurnRun:
+def detach(link: TableLink) -> TurnRun:
     """Return a `TurnRun` that records a disconnection."""
     return TurnRun(link, DETACH, b"", [DISCONNECT_COMMAND])
 
 
 def force_release(token: bytes, key: bytes) -> TurnRun:
     """Return a `TurnRun` that releases a ticket on behalf of an operator."""
-    link = Link(0, 0, OPERATOR)
+    link = TableLink(0, 0, OPERATOR)
     return TurnRun(link, FORCED, token + key, [(FORCE_RELEASE, b"", token, key)])
 
 
-def frames(link: Link, received: bytes, commands: list[Command]) -> TurnRun:
+def frames(link: TableLink, received: bytes, commands: list[Command]) -> TurnRun:
     """Wrap complete version 4 or 5 frames in a `TurnRun`."""
     return TurnRun(link, FRAMES, received, commands, len(commands))
 
 
-def commands_of_version_3(link: Link, commands: list[Command]) -> TurnRun:
+def commands_of_version_3(link: TableLink, commands: list[Command]) -> TurnRun:
     """Wrap version 3 requests in a `TurnRun`."""
     return TurnRun(link, COMMANDS, encode_commands(commands), commands, len(commands))
 
@@ -153,7 +153,7 @@ def cut(run: TurnRun, requests: int) -> tuple[TurnRun, TurnRun]:
 
 
 def decode(
-    payload: bytes, term: int, known: dict[int, Link], table_version: int = TABLE_VERSION
+    payload: bytes, term: int, known: dict[int, TableLink], table_version: int = TABLE_VERSION
 ) -> list[Run]:
     """Decode a BATCH payload, raising `ValueError` if it is invalid.
 
@@ -162,7 +162,7 @@ def decode(
     same BATCH.
     """
     runs: list[Run] = []
-    begun: dict[int, Link] = {}
+    begun: dict[int, TableLink] = {}
     ended: set[int] = set()
     at = 0
     try:
@@ -183,7 +183,7 @@ def decode(
                 ended.add(number)
             link = begun.get(number) or known.get(number)
             if kind == FORCED:
-                link = Link(term, number, OPERATOR)
+                link = TableLink(term, number, OPERATOR)
             if link is not None:
                 runs.append((link, commands_in(kind, body, table_version)))
     except (error, IndexError) as problem:

@@ -5,9 +5,10 @@ from typing import Any
 from ticketing_server.protocol.constants_gen import PROTOCOL_VERSION_MIN
 
 
-class Link:
+class TableLink:
     """A connection's term and number, and what its handshake established.
 
+    The dispatcher's `Connection` has one, and passes it to the table with each run of commands.
     Only the Python table uses `out` and the attributes after it. It appends replies to `out`.
     """
 

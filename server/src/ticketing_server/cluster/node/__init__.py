@@ -8,7 +8,7 @@ the lock table, and `serving` handles clients.
 This file takes the input. `turns` does the work of a turn, and `disk` reacts to a lack of space.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 
 from ticketing_server.cluster import entries as entries
 from ticketing_server.cluster import log_usage as log_usage
@@ -40,7 +40,6 @@ from ticketing_server.cluster.values import (
 )
 from ticketing_server.cluster.versions import Versions
 from ticketing_server.peers.messages import CardExtras, Found, PeerHello
-from ticketing_server.protocol.session import SessionFactory
 from ticketing_server.raft.core import FOUNDING_TERM, Raft
 from ticketing_server.raft.messages import (
     COPIED_TERM,
@@ -83,7 +82,6 @@ class ClusterNode:
         snapshot: bytes | None,
         entropy: Iterator[int],
         wall_ms: Callable[[], int],
-        sessions: Mapping[int, SessionFactory],
         now_ns: int,
         timing: Timing | None = None,
         windows: Windows | None = None,
@@ -107,7 +105,7 @@ class ClusterNode:
         self.readiness = Readiness(self.raft)
         self.comparisons = Comparisons()
         leadership = Leadership(self.raft, self.members, self._versions)
-        self.serving = Serving(sessions, settings, leadership, self.replica)
+        self.serving = Serving(settings, leadership, self.replica)
         """The `Dispatcher` to which the driver passes the clients' input."""
         self._snapshots = Snapshots(
             self.raft,

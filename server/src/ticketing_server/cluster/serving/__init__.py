@@ -15,7 +15,7 @@ its reply to `replies`. `leader` tells the clients about a change of leader.
 
 import hashlib
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from ticketing_server.cluster.leadership import ALONE, NOBODY, UNKNOWN_SLOT, LeaderInfo, Leadership
@@ -39,20 +39,19 @@ from ticketing_server.dispatcher.totals import Totals
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import SHARING_VERSION, Limits
-from ticketing_server.protocol.session import STANDALONE, ModeAndSlot, SessionFactory
+from ticketing_server.protocol.session import STANDALONE, ModeAndSlot
 from ticketing_server.protocol.session import Parsed as Parsed
 from ticketing_server.protocol.wire import Command as Command
 from ticketing_server.raft.messages import Entry
 from ticketing_server.table import batches
 from ticketing_server.table.interface import Replies
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 _CLIENT_RETURNS = (
     f"a client has come back for {RETURNING_NS // SECOND} s, so it probably can't reach the leader;"
     " check the leader's firewall and --advertise address, or choose another leader with"
     " ticketing-admin transfer"
 )
-_VERSION_3 = 3
 OUTSTANDING_MAX = 128
 """The maximum number of pending requests per client.
 
@@ -88,17 +87,11 @@ class Serving(BaseDispatcher):
     never calls the node: it only reads `Leadership`.
     """
 
-    def __init__(
-        self,
-        sessions: Mapping[int, SessionFactory],
-        settings: NodeSettings,
-        leadership: Leadership,
-        replica: Replica,
-    ) -> None:
+    def __init__(self, settings: NodeSettings, leadership: Leadership, replica: Replica) -> None:
         """Start without clients. Call `update_leader` before the first one connects."""
         self._is_standalone = settings.is_durable_alone
         place = STANDALONE if self._is_standalone else ModeAndSlot(c.MODE_CLUSTER, settings.slot)
-        super().__init__(sessions, place)
+        super().__init__(place)
         self._leadership = leadership
         self.totals = Totals(replica.table)
         self.install(replica)
@@ -180,8 +173,8 @@ class Serving(BaseDispatcher):
                 if link is None or not connection.is_established or connection.serves:
                     continue
                 # In a cluster, other clients connect again when a request is refused.
-                is_older = connection.peer.protocol == _VERSION_3
-                if self._is_standalone or (self.leading_term and is_older):
+                is_version_3 = connection.peer.is_version_3
+                if self._is_standalone or (self.leading_term and is_version_3):
                     self._serve(connection, link)
         elif self._refusals.refuses_all:
             self._refusals.refuse_queued(self.queue, unsynced)
@@ -241,11 +234,11 @@ class Serving(BaseDispatcher):
                 return
         super().feed(connection, data, now_ns)
 
-    def _handshake(self, connection: Connection, data: bytes, now_ns: int) -> Link | None:
+    def _handshake(self, connection: Connection, data: bytes, now_ns: int) -> TableLink | None:
         self.update_leader(now_ns)
         return super()._handshake(connection, data, now_ns)
 
-    def _receive(self, fed: Connection, link: Link, data: bytes) -> None:
+    def _receive(self, fed: Connection, link: TableLink, data: bytes) -> None:
         taken = fed.session.take(data, fed.out)
         if fed.serves and self.term_version < SHARING_VERSION:
             taken = self._refusals.refuse_sharing(fed, taken)
@@ -255,7 +248,7 @@ class Serving(BaseDispatcher):
         if commands:
             if not fed.serves or self._refusals.refuses_all:
                 self._refusals.refuse(fed, commands)
-            elif fed.peer.protocol == _VERSION_3:
+            elif fed.peer.is_version_3:
                 self.queue.add(batches.commands_of_version_3(link, commands))
             else:
                 self.queue.add(batches.frames(link, taken.frames, commands))
@@ -335,28 +328,28 @@ class Serving(BaseDispatcher):
     def _relay_sockets(self) -> int:
         return SOCKETS_PER_RELAY * self.redirects.relaying.relays
 
-    def _connected(self, connection: Connection, link: Link) -> None:
+    def _connected(self, connection: Connection, link: TableLink) -> None:
         connection.reported_leader = self.leader_info.slot
-        if connection.peer.protocol == _VERSION_3 and not self._is_standalone:
+        if connection.peer.is_version_3 and not self._is_standalone:
             serves = bool(self.leading_term)
         else:
             serves = self.leader_info.role in (c.ROLE_STANDALONE, c.ROLE_LEADER)
         # While nothing can be logged, clients that come and go would pile up in the queue.
         if serves and not self._refusals.refuses_all:
             self._serve(connection, link)
-        if connection.peer.protocol != _VERSION_3:
+        if not connection.peer.is_version_3:
             self._count_welcome(connection, link)
 
-    def _serve(self, connection: Connection, link: Link) -> None:
+    def _serve(self, connection: Connection, link: TableLink) -> None:
         connection.serves = True
         if self.queue.outstanding(link):
             # `Overload.refuse` recognises a resent request only once its first copy is applied.
             self.late.add(link.number)
         self.queue.add(batches.connect(link, self.term_version))
-        if connection.peer.protocol != _VERSION_3:
+        if not connection.peer.is_version_3:
             self._direct[link.number] = connection
 
-    def _count_welcome(self, connection: Connection, link: Link) -> None:
+    def _count_welcome(self, connection: Connection, link: TableLink) -> None:
         role, _, leader = self.leader_info
         host = "" if connection.peer.transport == "unix" else host_of(connection.peer.address)
         if role == c.ROLE_LEADER:
@@ -366,8 +359,8 @@ class Serving(BaseDispatcher):
         ):
             self._event("client_returns", text=_CLIENT_RETURNS, leader=leader, **named(connection))
 
-    def _disconnected(self, connection: Connection, link: Link) -> None:
-        keeps_places = self.draining and connection.peer.protocol != _VERSION_3
+    def _disconnected(self, connection: Connection, link: TableLink) -> None:
+        keeps_places = self.draining and not connection.peer.is_version_3
         if connection.serves and not keeps_places:
             self.queue.add(batches.detach(link))
 
@@ -423,8 +416,7 @@ class Serving(BaseDispatcher):
             return
         for connection in self.connections.values():
             link = connection.link
-            is_older = connection.peer.protocol == _VERSION_3
-            if is_older and link is not None and connection.is_established:
+            if connection.peer.is_version_3 and link is not None and connection.is_established:
                 connection.serves = True
                 self.queue.add(batches.connect(connection.new_link(link.client), table_version))
 
@@ -466,7 +458,7 @@ class Serving(BaseDispatcher):
             connection = self.connection_of(client)
             if connection is None or connection.state is ENDING:
                 continue
-            if connection.peer.protocol != _VERSION_3 and self._is_unread(connection):
+            if not connection.peer.is_version_3 and self._is_unread(connection):
                 yield connection
 
     def _is_unread(self, connection: Connection) -> bool:

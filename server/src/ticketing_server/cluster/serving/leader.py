@@ -5,8 +5,6 @@ from collections.abc import Callable, Mapping
 from ticketing_server.cluster.leadership import NOBODY, UNKNOWN_SLOT, LeaderInfo
 from ticketing_server.dispatcher.connections import ENDING, Connection
 
-_VERSION_3 = 3
-
 
 class LeaderNews:
     """Passes each change of leader on, through the dispatcher's own functions."""
@@ -40,8 +38,8 @@ class LeaderNews:
         """Announce the current leader to any clients that haven't been notified yet."""
         slot, address = leader.slot, leader.address
         for connection in self._connections.values():
-            is_older = connection.peer.protocol == _VERSION_3
-            if not connection.is_established or (connection.serves and not is_older):
+            is_version_3 = connection.peer.is_version_3
+            if not connection.is_established or (connection.serves and not is_version_3):
                 continue
             frame = connection.session.announce_leader(slot, address)
             if slot not in (UNKNOWN_SLOT, connection.reported_leader):
@@ -57,7 +55,7 @@ class LeaderNews:
             served, connection.serves = connection.serves, False
             frame = connection.session.announce_leader(leader.slot, leader.address)
             connection.reported_leader = leader.slot
-            if connection.peer.protocol == _VERSION_3:
+            if connection.peer.is_version_3:
                 connection.new_link(link.client)
                 # Send pending replies first. Otherwise, `fail_pending` would treat requests that
                 # already have a reply as unanswered.

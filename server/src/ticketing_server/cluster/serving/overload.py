@@ -14,7 +14,7 @@ from ticketing_server.protocol.limits import Limits
 from ticketing_server.protocol.session import Parsed
 from ticketing_server.protocol.wire import Command
 from ticketing_server.table.interface import Table
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.access import is_outside, keys_named
 
 _OP_NAMES = {
@@ -67,7 +67,7 @@ class Overload:
             return True
         return self._leader.limits.weight is not None and self._load() is not Load.LIGHT
 
-    def refuse(self, connection: Connection, link: Link, taken: Parsed) -> Parsed:
+    def refuse(self, connection: Connection, link: TableLink, taken: Parsed) -> Parsed:
         """Answer the requests that would add too much to the table, and return the others."""
         if self._has_too_many_keys:
             self.check_held_keys()
@@ -96,7 +96,7 @@ class Overload:
 
 
 def _adds_too_much(
-    table: Table, link: Link, command: Command, load: Load, has_too_many_keys: bool
+    table: Table, link: TableLink, command: Command, load: Load, has_too_many_keys: bool
 ) -> bool:
     """Return whether to refuse a request. A resent request adds nothing, so it always passes."""
     op, request_id, operand, tail = command

@@ -11,7 +11,7 @@ import struct
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from ticketing_server.dispatcher.interface import Peer
 from ticketing_server.driver.socket_options import set_optional
@@ -42,12 +42,12 @@ class BindError(Exception):
 class Listener:
     """A listening socket."""
 
-    def __init__(self, listening: socket.socket, address: Address, protocol: Literal[3, 4]) -> None:
+    def __init__(self, listening: socket.socket, address: Address, *, is_version_3: bool) -> None:
         self.socket = listening
-        self.protocol = protocol
+        self._is_version_3 = is_version_3
         self._address = address
         self._path_id = _path_id(address.path)
-        self.takes_tls = protocol == 4 and not address.is_unix
+        self.takes_tls = not is_version_3 and not address.is_unix
 
     def bound(self) -> Address:
         """Return the address that the socket is bound to.
@@ -62,10 +62,10 @@ class Listener:
     def peer(self, address: Any, is_tls: bool) -> Peer:
         """Return a `Peer` describing a client that connected from `address`."""
         if self._address.is_unix:
-            return Peer("unix", self._address.path, self.protocol)
+            return Peer("unix", self._address.path, self._is_version_3)
         host, port = address[:2]
         text = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        return Peer("tls" if is_tls else "tcp", text, self.protocol)
+        return Peer("tls" if is_tls else "tcp", text, self._is_version_3)
 
     def close(self) -> None:
         """Stop listening. For a Unix socket, also delete the socket file, unless another server
@@ -220,7 +220,7 @@ def prepare(accepted: socket.socket, peer: Peer, keepalive_s: int) -> None:
     # is the dispatcher's job, so the kernel's timeout must be longer than the dispatcher's.
     vanished_ms = max(silent_s * 1000, 2 * c.SLOW_READER_TIMEOUT_MS)
     set_optional(accepted, socket.IPPROTO_TCP, TCP_NODELAY=1, TCP_USER_TIMEOUT=vanished_ms)
-    if peer.protocol == 3:
+    if peer.is_version_3:
         # Protocol version 3 has no pings, so rely on TCP keep-alive to detect dead clients.
         set_optional(accepted, socket.SOL_SOCKET, SO_KEEPALIVE=1)
         set_optional(

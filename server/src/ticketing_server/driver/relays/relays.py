@@ -67,7 +67,7 @@ class Relays:
     def take(self, accepted: socket.socket, peer: Peer) -> bool:
         """Start relaying a new connection, or return False if the server should greet it."""
         role, slot, _ = self._serving.leader_info
-        if role != c.ROLE_FOLLOWER or peer.protocol == 3 or peer.transport == "unix":
+        if role != c.ROLE_FOLLOWER or peer.is_version_3 or peer.transport == "unix":
             return False
         if not self._peers.takes_relays(slot):
             return False

@@ -13,7 +13,7 @@ from ticketing_server.protocol.wire import (
     Command,
     error,
 )
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 
 _KEY_AT = {EXTEND: LEASE_BYTES, ACQUIRE_LIMITED: LIMIT_BYTES}
 _ESCAPES = {byte: f"%{byte:02X}" for byte in range(256) if not 0x20 <= byte <= 0x7E}
@@ -29,7 +29,7 @@ def is_outside(keys: Iterable[bytes], prefix: bytes) -> bool:
     return not all(key.startswith(prefix) for key in keys)
 
 
-def permitted(link: Link, commands: Sequence[Command]) -> Sequence[Command]:
+def permitted(link: TableLink, commands: Sequence[Command]) -> Sequence[Command]:
     """Drop the requests of a broken connection, and mark those outside its prefix."""
     if link.broken:
         commands = [command for command in commands if command[0] in INTERNAL]

@@ -16,14 +16,14 @@ from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol.wire import ACQUIRE, GRANTED, NOT_WAITED, RELEASE, RELEASED
 from ticketing_server.table.batches import Run
 from ticketing_server.table.deadlines import BUCKET_BITS, BUCKET_ITEMS, MS
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.access import permitted
 from ticketing_server.table.python.holders import Lease, Ticket
 from ticketing_server.table.python.tickets import TicketTable
 
 _unpack_lease_ms = Struct(">4xI").unpack
 
-type Execute = Callable[[Link, int, bytes, bytes, Any, int], bool]
+type Execute = Callable[[TableLink, int, bytes, bytes, Any, int], bool]
 """The type of `LockTable._execute`."""
 
 

@@ -5,7 +5,7 @@ from ticketing_server.protocol.wire import INSPECT, Command, split, split_unifor
 from ticketing_server.table import batches
 from ticketing_server.table.batches import Run
 from ticketing_server.table.interface import SHARE_MAX, WORK_MAX, Replies
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.lock_table import LockTable
 from ticketing_server.table.python.work import fit_to_budget
 
@@ -18,7 +18,7 @@ class PythonInbox:
     def __init__(self, table: LockTable) -> None:
         self.late: set[int] = set()
         self._table = table
-        self._links: dict[int, Link] = {}
+        self._links: dict[int, TableLink] = {}
         self._partial_frames: dict[int, bytes] = {}
         self._runs: list[Run] = []
         self._later: list[Run] = []
@@ -28,7 +28,7 @@ class PythonInbox:
         self._has_refused = False
         """Whether the next call to `turn` only completes the last one, and gets no new budget."""
 
-    def connect(self, link: Link) -> None:
+    def connect(self, link: TableLink) -> None:
         """See `Inbox.connect`."""
         self._links[link.number] = link
         self._runs.append((link, [CONNECT_COMMAND]))

@@ -4,7 +4,7 @@ The lock table has no clock, does no I/O and uses no random numbers. Its state d
 commands and times that it is given, so replicas with the same input have the same state. Limits and
 grace periods are part of this input (`configure`, `begin_term`).
 
-`apply` takes a sequence of runs. A run is a `Link` and the commands that were read from its
+`apply` takes a sequence of runs. A run is a `TableLink` and the commands that were read from its
 connection. All runs in a call share one timestamp. Deadlines that have passed by then are handled
 before the runs. Replies are appended to the link's `out` list. If a command from one link causes a
 reply to another link, the other link is added to `dirty`.
@@ -27,10 +27,10 @@ Some commands are internal and never appear in frames:
 - `FORBIDDEN`: takes the place of a request that names a key outside the link's prefix. The tail is
   the request's op and tail.
 
-Version 3 sessions use the table as follows: each connection has a `Link` with `leaves=True` and a
-random client id. Acquire requests become `ACQUIRE` or `ACQUIRE_SET` commands, and release requests
-become `RELEASE_KEYS`. The session translates the version 4 replies in `link.out` and omits
-`dropped` frames.
+Version 3 sessions use the table as follows: each connection has a `TableLink` with `leaves=True`
+and a random client id. Acquire requests become `ACQUIRE` or `ACQUIRE_SET` commands, and release
+requests become `RELEASE_KEYS`. The session translates the version 4 replies in `link.out` and
+omits `dropped` frames.
 
 When a **term** begins, the table removes all connections (`begin_term`). Waiters that were attached
 are now **held back**: they can't be overtaken, but they can't be granted either. A waiter is
@@ -74,7 +74,7 @@ from ticketing_server.protocol.wire import (
 from ticketing_server.table.batches import Run
 from ticketing_server.table.deadlines import MS
 from ticketing_server.table.interface import Replies
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python import fast_path
 from ticketing_server.table.python.access import is_outside, keys_named, permitted
 from ticketing_server.table.python.expiry import TimedTable
@@ -136,7 +136,7 @@ class LockTable(TimedTable):
                     break
 
     def _execute(
-        self, link: Link, op: int, request_id: bytes, operand: bytes, tail: Any, now: int
+        self, link: TableLink, op: int, request_id: bytes, operand: bytes, tail: Any, now: int
     ) -> bool:
         """Execute one command.
 
@@ -176,7 +176,7 @@ class LockTable(TimedTable):
 
     def _end_overdue_for(
         self,
-        link: Link,
+        link: TableLink,
         op: int,
         request_id: bytes,
         operand: bytes,
@@ -197,7 +197,7 @@ class LockTable(TimedTable):
 
     def _acquire(
         self,
-        link: Link,
+        link: TableLink,
         request_id: bytes,
         operand: bytes,
         keys: tuple[bytes, ...],
@@ -239,7 +239,9 @@ class LockTable(TimedTable):
             self._join(link, op, request_id, keys, wait_ms, lease_ms, limit, now)
         return True
 
-    def _release(self, link: Link, request_id: bytes, token: bytes, key: bytes, now: int) -> None:
+    def _release(
+        self, link: TableLink, request_id: bytes, token: bytes, key: bytes, now: int
+    ) -> None:
         ticket = self._ticket_with_token(key, token)
         if ticket is None:
             link.out += NOT_HELD, request_id
@@ -256,14 +258,14 @@ class LockTable(TimedTable):
             self._work -= 1
         self._end_by(link, ticket, now)
 
-    def _suits_fast_path(self, ticket: Ticket, link: Link) -> bool:
+    def _suits_fast_path(self, ticket: Ticket, link: TableLink) -> bool:
         """Whether a client has this ticket for a single exclusive key, and no lease is overdue."""
         return (
             type(ticket) is Ticket and ticket.client == link.client and not self._has_overdue_leases
         )
 
     def _release_keys(
-        self, link: Link, request_id: bytes, token: bytes, keys: tuple[bytes, ...], now: int
+        self, link: TableLink, request_id: bytes, token: bytes, keys: tuple[bytes, ...], now: int
     ) -> None:
         op = "release" if len(keys) == 1 else "release_set"
         ticket = self._ticket_with_token(keys[0], token)
@@ -278,7 +280,9 @@ class LockTable(TimedTable):
             link.out += NOT_HELD, request_id
             self._results[op, "not_held"] += 1
 
-    def _extend(self, link: Link, request_id: bytes, token: bytes, tail: bytes, now: int) -> bool:
+    def _extend(
+        self, link: TableLink, request_id: bytes, token: bytes, tail: bytes, now: int
+    ) -> bool:
         (lease_ms,) = _U32.unpack_from(tail)
         if not c.LEASE_MS_MIN <= lease_ms <= self._limits.max_lease_ms:
             return self._refuse_lease(link, "extend", request_id, lease_ms)
@@ -302,7 +306,7 @@ class LockTable(TimedTable):
         return True
 
     def _cancel(
-        self, link: Link, request_id: bytes, acquire_id: bytes, key: bytes, now: int
+        self, link: TableLink, request_id: bytes, acquire_id: bytes, key: bytes, now: int
     ) -> None:
         if link.prefix and is_outside(self._keys_to_cancel(link, acquire_id, key), link.prefix):
             self._forbid(link, "cancel", request_id, (key,))
@@ -323,7 +327,7 @@ class LockTable(TimedTable):
             # cancelled waiter.
             self._hand_on(freed, now)
 
-    def _keys_to_cancel(self, link: Link, acquire_id: bytes, key: bytes) -> Iterator[bytes]:
+    def _keys_to_cancel(self, link: TableLink, acquire_id: bytes, key: bytes) -> Iterator[bytes]:
         """Yield the keys of the waiters and the ticket that a cancel request would remove."""
         for waiter in self.waiting.get(link.client + acquire_id, ()):
             if key in waiter.keys:
@@ -332,7 +336,7 @@ class LockTable(TimedTable):
         if held is not None:
             yield from held.keys
 
-    def _disconnect(self, link: Link, now: int) -> None:
+    def _disconnect(self, link: TableLink, now: int) -> None:
         """Remove a connection, and detach or remove its waiters."""
         if link.term != self.term:
             return

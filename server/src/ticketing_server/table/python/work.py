@@ -20,7 +20,7 @@ from ticketing_server.protocol.wire import (
     RELEASE,
     Command,
 )
-from ticketing_server.table.link import Link
+from ticketing_server.table.link import TableLink
 from ticketing_server.table.python.holders import Ticket
 from ticketing_server.table.python.inspecting import WORK_PER_INSPECT
 from ticketing_server.table.python.lock_table import LockTable
@@ -31,7 +31,7 @@ _JOIN_COST = 3
 
 
 def fit_to_budget(
-    table: LockTable, link: Link, commands: Sequence[Command], budget: int
+    table: LockTable, link: TableLink, commands: Sequence[Command], budget: int
 ) -> tuple[int, int]:
     """Return how many commands fit in the remaining work budget, and their total cost.
 

@@ -15,7 +15,7 @@ _PER_LEADER_NS = 6 * SECOND
 """The time allowed for replacing one leader that can't serve, and for the client to follow."""
 
 
-class Links(Trials):
+class BadLinks(Trials):
     """Runs the trial of links that the seed selects."""
 
     def run(self) -> None:

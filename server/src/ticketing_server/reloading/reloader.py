@@ -10,7 +10,13 @@ from ticketing_server.admin.service.console import ConsoleActions
 from ticketing_server.driver.clients.listener import Server
 from ticketing_server.driver.logger import Logger
 from ticketing_server.driver.peers.keys import Keyring
-from ticketing_server.reloading import Access, AccessFiles, CertificateFiles, SecretFile, Watched
+from ticketing_server.reloading.files import (
+    Access,
+    AccessFiles,
+    CertificateFiles,
+    SecretFile,
+    Watched,
+)
 from ticketing_server.settings import access
 from ticketing_server.settings.secrets import (
     Secret,

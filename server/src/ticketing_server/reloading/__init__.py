@@ -1,0 +1,1 @@
+"""Replaces secrets and certificates while the server runs."""
