@@ -1,10 +1,10 @@
-"""Executes commands: `_execute` has one method for each. `grants` decides who gets a key next.
+"""Executes commands: `_execute` has one method for each, and `fast_path` is their shortcut.
 
 The lock table has no clock, does no I/O and uses no random numbers. Its state depends only on the
 commands and times that it is given, so replicas with the same input have the same state. Limits and
 grace periods are part of this input (`configure`, `begin_term`).
 
-`apply` takes a sequence of runs. A run is a `Link` and the commands that were read from its
+`apply` takes a sequence of runs. A run is a `TableLink` and the commands that were read from its
 connection. All runs in a call share one timestamp. Deadlines that have passed by then are handled
 before the runs. Replies are appended to the link's `out` list. If a command from one link causes a
 reply to another link, the other link is added to `dirty`.
@@ -27,10 +27,10 @@ Some commands are internal and never appear in frames:
 - `FORBIDDEN`: takes the place of a request that names a key outside the link's prefix. The tail is
   the request's op and tail.
 
-Version 3 sessions use the table as follows: each connection has a `Link` with `leaves=True` and a
-random client id. Acquire requests become `ACQUIRE` or `ACQUIRE_SET` commands, and release requests
-become `RELEASE_KEYS`. The session translates the version 4 replies in `link.out` and omits
-`dropped` frames.
+Version 3 sessions use the table as follows: each connection has a `TableLink` with `leaves=True`
+and a random client id. Acquire requests become `ACQUIRE` or `ACQUIRE_SET` commands, and release
+requests become `RELEASE_KEYS`. The session translates the version 4 replies in `link.out` and
+omits `dropped` frames.
 
 When a **term** begins, the table removes all connections (`begin_term`). Waiters that were attached
 are now **held back**: they can't be overtaken, but they can't be granted either. A waiter is
@@ -49,7 +49,6 @@ from ticketing_server.protocol.commands import (
     CONNECT,
     DISCONNECT,
     FORBIDDEN,
-    INTERNAL,
     RELEASE_KEYS,
 )
 from ticketing_server.protocol.wire import (
@@ -71,13 +70,13 @@ from ticketing_server.protocol.wire import (
     RELEASE,
     RELEASED,
     TIMED_OUT,
-    Command,
 )
 from ticketing_server.table.batches import Run
 from ticketing_server.table.deadlines import MS
 from ticketing_server.table.interface import Replies
-from ticketing_server.table.link import Link
-from ticketing_server.table.python.access import is_outside, keys_named, restrict
+from ticketing_server.table.link import TableLink
+from ticketing_server.table.python import fast_path
+from ticketing_server.table.python.access import is_outside, keys_named, permitted
 from ticketing_server.table.python.expiry import TimedTable
 from ticketing_server.table.python.holders import Ticket
 from ticketing_server.table.python.inspecting import WORK_PER_INSPECT, inspect
@@ -121,25 +120,23 @@ class LockTable(TimedTable):
         self._work = self._further_grants = self.requests = 0
         if now_ns >= self.wake_at():
             self.advance(now_ns)
-        self._execute_runs(runs, now_ns)
+        if self._has_overdue_leases or self._pause_end is not None:
+            # Any key may still have an expired ticket, or grants are paused.
+            self._execute_runs(runs, now_ns)
+        else:
+            # Uncontended acquires and releases end in the fast path, and never reach `_execute`.
+            fast_path.execute_runs(self, runs, now_ns, self._execute)
 
     def _execute_runs(self, runs: Iterable[Run], now: int) -> None:
         for link, sent in runs:
-            commands = self._permitted(link, sent)
+            commands = permitted(link, sent)
             self.requests += len(commands)
             for op, request_id, operand, tail in commands:
                 if not self._execute(link, op, request_id, operand, tail, now):
                     break
 
-    @staticmethod
-    def _permitted(link: Link, commands: Sequence[Command]) -> Sequence[Command]:
-        """Drop the requests of a broken connection, and mark those outside its prefix."""
-        if link.broken:
-            commands = [command for command in commands if command[0] in INTERNAL]
-        return restrict(commands, link.prefix) if link.prefix else commands
-
     def _execute(
-        self, link: Link, op: int, request_id: bytes, operand: bytes, tail: Any, now: int
+        self, link: TableLink, op: int, request_id: bytes, operand: bytes, tail: Any, now: int
     ) -> bool:
         """Execute one command.
 
@@ -179,7 +176,7 @@ class LockTable(TimedTable):
 
     def _end_overdue_for(
         self,
-        link: Link,
+        link: TableLink,
         op: int,
         request_id: bytes,
         operand: bytes,
@@ -200,13 +197,14 @@ class LockTable(TimedTable):
 
     def _acquire(
         self,
-        link: Link,
+        link: TableLink,
         request_id: bytes,
         operand: bytes,
         keys: tuple[bytes, ...],
         limit: int,
         now: int,
     ) -> bool:
+        """Grant, queue or refuse a request. `fast_path` repeats the grant of a single free key."""
         op = "acquire_limited" if limit > 1 else "acquire" if len(keys) == 1 else "acquire_set"
         wait_ms, lease_ms = _WAIT_AND_LEASE.unpack(operand)
         if not c.LEASE_MS_MIN <= lease_ms <= c.LEASE_MS_MAX:
@@ -241,7 +239,9 @@ class LockTable(TimedTable):
             self._join(link, op, request_id, keys, wait_ms, lease_ms, limit, now)
         return True
 
-    def _release(self, link: Link, request_id: bytes, token: bytes, key: bytes, now: int) -> None:
+    def _release(
+        self, link: TableLink, request_id: bytes, token: bytes, key: bytes, now: int
+    ) -> None:
         ticket = self._ticket_with_token(key, token)
         if ticket is None:
             link.out += NOT_HELD, request_id
@@ -258,14 +258,14 @@ class LockTable(TimedTable):
             self._work -= 1
         self._end_by(link, ticket, now)
 
-    def _suits_fast_path(self, ticket: Ticket, link: Link) -> bool:
+    def _suits_fast_path(self, ticket: Ticket, link: TableLink) -> bool:
         """Whether a client has this ticket for a single exclusive key, and no lease is overdue."""
         return (
             type(ticket) is Ticket and ticket.client == link.client and not self._has_overdue_leases
         )
 
     def _release_keys(
-        self, link: Link, request_id: bytes, token: bytes, keys: tuple[bytes, ...], now: int
+        self, link: TableLink, request_id: bytes, token: bytes, keys: tuple[bytes, ...], now: int
     ) -> None:
         op = "release" if len(keys) == 1 else "release_set"
         ticket = self._ticket_with_token(keys[0], token)
@@ -280,7 +280,9 @@ class LockTable(TimedTable):
             link.out += NOT_HELD, request_id
             self._results[op, "not_held"] += 1
 
-    def _extend(self, link: Link, request_id: bytes, token: bytes, tail: bytes, now: int) -> bool:
+    def _extend(
+        self, link: TableLink, request_id: bytes, token: bytes, tail: bytes, now: int
+    ) -> bool:
         (lease_ms,) = _U32.unpack_from(tail)
         if not c.LEASE_MS_MIN <= lease_ms <= self._limits.max_lease_ms:
             return self._refuse_lease(link, "extend", request_id, lease_ms)
@@ -304,7 +306,7 @@ class LockTable(TimedTable):
         return True
 
     def _cancel(
-        self, link: Link, request_id: bytes, acquire_id: bytes, key: bytes, now: int
+        self, link: TableLink, request_id: bytes, acquire_id: bytes, key: bytes, now: int
     ) -> None:
         if link.prefix and is_outside(self._keys_to_cancel(link, acquire_id, key), link.prefix):
             self._forbid(link, "cancel", request_id, (key,))
@@ -325,7 +327,7 @@ class LockTable(TimedTable):
             # cancelled waiter.
             self._hand_on(freed, now)
 
-    def _keys_to_cancel(self, link: Link, acquire_id: bytes, key: bytes) -> Iterator[bytes]:
+    def _keys_to_cancel(self, link: TableLink, acquire_id: bytes, key: bytes) -> Iterator[bytes]:
         """Yield the keys of the waiters and the ticket that a cancel request would remove."""
         for waiter in self.waiting.get(link.client + acquire_id, ()):
             if key in waiter.keys:
@@ -334,7 +336,7 @@ class LockTable(TimedTable):
         if held is not None:
             yield from held.keys
 
-    def _disconnect(self, link: Link, now: int) -> None:
+    def _disconnect(self, link: TableLink, now: int) -> None:
         """Remove a connection, and detach or remove its waiters."""
         if link.term != self.term:
             return
