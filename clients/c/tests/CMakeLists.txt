@@ -1,11 +1,15 @@
 set(VECTORS ${CMAKE_CURRENT_SOURCE_DIR}/../../../spec/vectors)
 
+add_library(rig OBJECT rig.c)
+target_link_libraries(rig PUBLIC ticketing)
+# Optimising sanitised tests takes longer than it saves.
+target_compile_options(rig PUBLIC -Wall -Wextra -O0)
+target_compile_definitions(rig PUBLIC VECTORS="${VECTORS}" _GNU_SOURCE)
+
 foreach(test core_test core_connecting_test core_expiry_test core_sharing_test core_waiting_test identity_test
              vectors_test secrets_test)
-  add_executable(${test} ${test}.c rig.c)
-  target_link_libraries(${test} PRIVATE ticketing)
-  target_compile_options(${test} PRIVATE -Wall -Wextra)
-  target_compile_definitions(${test} PRIVATE VECTORS="${VECTORS}" _GNU_SOURCE)
+  add_executable(${test} ${test}.c)
+  target_link_libraries(${test} PRIVATE rig)
   add_test(NAME ${test} COMMAND ${test})
 endforeach()
 
@@ -77,7 +81,7 @@ add_executable(server_test server.cpp server_test.cpp host_test.cpp cancel_test.
                            renewal_test.cpp keeper_test.cpp exit_test.cpp losses_test.cpp closing_test.cpp)
 target_include_directories(server_test PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(server_test PRIVATE ticketing Threads::Threads ${CMAKE_DL_LIBS})
-target_compile_options(server_test PRIVATE -Wall -Wextra)
+target_compile_options(server_test PRIVATE -Wall -Wextra -O0)
 add_dependencies(server_test event_loop plugin plugin_host openssl_host exiting_worker worker_plugin)
 target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_loop>"
                                                PLUGIN="$<TARGET_FILE:plugin>" PLUGIN_HOST="$<TARGET_FILE:plugin_host>"
@@ -87,8 +91,8 @@ target_compile_definitions(server_test PRIVATE EVENT_LOOP="$<TARGET_FILE:event_l
                                                IS_SHARED=$<BOOL:${BUILD_SHARED_LIBS}>
                                                HAS_THREAD_SANITIZER=$<BOOL:${thread_sanitizer}>
                                                LAUNCHER="${PROJECT_SOURCE_DIR}/../test-server.sh")
-# The C++ tests take most of the build time, and gain nothing from optimisation.
-target_compile_options(server_test PRIVATE -O0)
+# As one unit, the files compile the standard library's templates only once.
+set_target_properties(server_test PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0)
 foreach(group server_test host_test cancel_test network_test settings_test sharing_test examples_test
               renewal_test losses_test closing_test)
   add_test(NAME ${group} COMMAND server_test ${group}.cpp)
