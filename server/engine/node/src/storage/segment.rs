@@ -7,6 +7,7 @@ use super::records::{HEADER_BYTES, Header, encode_closing};
 use crate::formats_gen::{SECTOR_BYTES, SEGMENT_PREFIX};
 
 const WINDOW_BYTES: usize = 16 * SECTOR_BYTES;
+static ZEROS: [u8; WINDOW_BYTES] = [0; WINDOW_BYTES];
 
 pub fn segment_name(segment: u64) -> String {
     format!("{SEGMENT_PREFIX}{segment:012}")
@@ -96,8 +97,8 @@ impl<'a> Segment<'a> {
             .take_while(|begin| begin + WINDOW_BYTES > from)
         {
             let data = self.bytes(begin, begin + WINDOW_BYTES)?;
-            // Unlike a search, this is vectorised.
-            if data.iter().fold(0, |all, byte| all | byte) != 0 {
+            // Unlike a search, a comparison is vectorised at every level of optimisation.
+            if !ZEROS.starts_with(data) {
                 let last = data.iter().rposition(|&byte| byte != 0);
                 let length = last.map_or(0, |last| last + 1);
                 return Ok(from.max(begin + length));
