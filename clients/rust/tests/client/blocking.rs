@@ -1,10 +1,9 @@
 //! Tests the blocking client against a real server.
 
-mod support;
-
+use crate::support;
+use crate::support::Server;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
-use support::Server;
 use ticketing::blocking::Canceller;
 use ticketing::{Builder, FakeClient, Kind, blocking};
 

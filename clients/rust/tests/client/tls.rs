@@ -2,16 +2,13 @@
 //! certificates. Requires openssl, and the feature `tls`, or `tls-no-provider` and `rustls/ring`.
 #![cfg(feature = "tls-no-provider")]
 
-#[path = "../adapter/src/log.rs"]
-mod log;
-mod support;
-
+use crate::support::stalled::expect_losses;
+use crate::support::{Folder, Server, patience};
+use crate::{subscriber, support};
 use rustls::NamedGroup;
 use rustls::server::Acceptor;
 use std::process::Command;
 use std::sync::mpsc;
-use support::stalled::expect_losses;
-use support::{Folder, Server, patience};
 use ticketing::{Client, Kind, Tls};
 use tokio_rustls::LazyConfigAcceptor;
 
@@ -265,7 +262,7 @@ async fn the_last_good_key_is_used_if_its_file_is_gone_or_useless() {
     let (sender, logged) = mpsc::channel();
     support::prepare_scoped_logging();
     let _logging =
-        tracing::subscriber::set_default(log::Lines(move |line| drop(sender.send(line))));
+        tracing::subscriber::set_default(subscriber::Lines(move |line| drop(sender.send(line))));
     for content in [None, Some(b"rubbish".to_vec()), std::fs::read(&key).ok()] {
         let (own_cert, own_key) = authority.sign("client");
         let tls = Tls::new().ca_file(&ca).client_cert(own_cert, &own_key);
@@ -305,7 +302,7 @@ async fn a_cancelled_connect_logs_the_untrusted_certificate() {
     let (sender, logged) = mpsc::channel();
     support::prepare_scoped_logging();
     let _logging =
-        tracing::subscriber::set_default(log::Lines(move |line| drop(sender.send(line))));
+        tracing::subscriber::set_default(subscriber::Lines(move |line| drop(sender.send(line))));
     let began = std::time::Instant::now();
     // On a slow machine, an attempt can time out before the certificate arrives.
     loop {

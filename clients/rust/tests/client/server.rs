@@ -1,14 +1,11 @@
 //! Tests the tokio client against a real server.
 
-#[path = "../adapter/src/log.rs"]
-mod log;
-mod support;
-
+use crate::support::{Folder, Server, patience};
+use crate::{subscriber, support};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use support::{Folder, Server, patience};
 use ticketing::{Client, Kind, Ticket};
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -451,7 +448,7 @@ fn warnings_go_to_tracing() {
     let seen = lines.clone();
     support::prepare_scoped_logging();
     tracing::subscriber::with_default(
-        log::Lines(move |line| seen.lock().unwrap().push(line)),
+        subscriber::Lines(move |line| seen.lock().unwrap().push(line)),
         || {
             let (_ticket, lose) = ticketing::fake_ticket(7, ["k"]);
             lose();

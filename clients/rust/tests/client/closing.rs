@@ -1,14 +1,11 @@
 //! Tests what `close` does to held tickets by default, and what follows a release.
 
-#[path = "../adapter/src/log.rs"]
-mod subscriber;
-mod support;
-
+use crate::support::{Server, patience};
+use crate::{subscriber, support};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Waker};
 use std::time::Duration;
-use support::{Server, patience};
 use ticketing::{Client, FakeClient, Kind, LostReason, Result, blocking};
 
 const HOUR: Duration = Duration::from_hours(1);

@@ -1,10 +1,8 @@
 //! Tests the environment variables. The test runs itself again for each set of them.
 
-mod support;
-
+use crate::support::{Folder, Server};
 use std::env::{current_exe, var};
 use std::process::Command;
-use support::{Folder, Server};
 use ticketing::{Client, Kind};
 
 /// Says which option the child process sets itself.
@@ -45,6 +43,7 @@ fn environment_variables_fill_in_unset_options() {
     let server = Server::with(&arguments, &[("TICKETING_SECRET", "")]);
     let child = &mut Command::new(current_exe().unwrap());
     child
+        .args(["--exact", std::thread::current().name().unwrap()])
         .arg("--nocapture")
         .env("TICKETING_URL", format!(" {}\r", server.url))
         .env("TICKETING_SECRET", "")

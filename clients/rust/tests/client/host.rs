@@ -1,14 +1,11 @@
 //! Tests the client inside programs that block, panic or exit.
 
-#[path = "../adapter/src/log.rs"]
-mod log;
-mod support;
-
+use crate::support::stalled::expect_losses;
+use crate::support::watchdog::Watchdog;
+use crate::support::{Server, patience, units};
+use crate::{subscriber, support};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
-use support::stalled::expect_losses;
-use support::watchdog::Watchdog;
-use support::{Server, patience, units};
 use ticketing::{Client, Kind, blocking};
 use tokio::runtime::Builder;
 
@@ -46,7 +43,7 @@ fn a_blocked_logger_delays_no_renewal() {
     let (go_on, receiver) = mpsc::channel::<()>();
     let (sender, mut logged) = tokio::sync::mpsc::unbounded_channel::<String>();
     let receiver = Mutex::new(receiver);
-    let logger = log::Lines(move |line| {
+    let logger = subscriber::Lines(move |line| {
         let _ = sender.send(line);
         let _ = receiver.lock().unwrap().recv_timeout(patience());
     });

@@ -1,9 +1,8 @@
 //! Tests semaphores, readers and `inspect` against a real server, and the fake against the same rules.
 
-mod support;
-
+use crate::support;
+use crate::support::Server;
 use std::time::Duration;
-use support::Server;
 use ticketing::{Builder, FakeClient, Kind, Result, blocking};
 
 fn refuses_wrong_limits(client: &blocking::Client) {

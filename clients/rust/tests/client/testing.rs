@@ -1,13 +1,11 @@
 //! Tests the fake client.
 
-mod support;
-
+use crate::support::watchdog::Watchdog;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake};
 use std::time::Duration;
-use support::watchdog::Watchdog;
 use ticketing::{FakeClient, Kind, Lost, LostReason, Result};
 
 #[test]

@@ -1,17 +1,14 @@
 //! Tests what reaches standard error. Each test runs itself again as the program.
 
-#[path = "../adapter/src/log.rs"]
-mod subscriber;
-mod support;
-
+use crate::support::watchdog::Watchdog;
+use crate::support::{Server, units};
+use crate::{subscriber, support};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
-use support::watchdog::Watchdog;
-use support::{Server, units};
 use ticketing::wire::constants_gen::{OP_RELEASE, REPLY_GRANTED};
 use ticketing::{Client, FakeClient, Result, blocking};
 

@@ -1,11 +1,9 @@
 //! Tests the client on a system that refuses every socket option. Requires a C compiler.
 #![cfg(all(target_os = "linux", not(target_feature = "crt-static")))]
 
-mod support;
-
+use crate::support::{Folder, Server};
 use std::net::TcpListener;
 use std::process::Command;
-use support::{Folder, Server};
 use ticketing::blocking::Client;
 
 const URL_VARIABLE: &str = "TEST_SOCKET_OPTIONS_URL";
@@ -37,6 +35,7 @@ fn refused_socket_options_do_not_fail_the_connection() {
     );
     let mut again = Command::new(std::env::current_exe().unwrap());
     let ended = again
+        .args(["--exact", std::thread::current().name().unwrap()])
         .env("LD_PRELOAD", library)
         .env(URL_VARIABLE, &server.url)
         .output()
