@@ -8,7 +8,6 @@ from ticketing_server.raft.messages import Entry, HardState
 from ticketing_server.storage.directory import START_EMPTY, Directory, UnusableDirectory
 from ticketing_server.storage.records import (
     INSTALL,
-    MAGIC,
     SECTOR,
     Header,
     Mark,
@@ -205,13 +204,9 @@ def _missing(directory: Directory, segment: int) -> UnusableDirectory:
 
 def last_header(data: bytes, log_id: int, segment: int) -> Header | None:
     """Return the last valid header in a segment, or None."""
-    at = data.rfind(MAGIC)
-    while at >= 0:
-        if at % SECTOR == 0:
-            header = decode_header(data, at, log_id, segment)
-            if header is not None:
-                return header
-        at = data.rfind(MAGIC, 0, at + len(MAGIC) - 1)
+    for at in reversed(range(0, len(data), SECTOR)):
+        if (header := decode_header(data, at, log_id, segment)) is not None:
+            return header
     return None
 
 
@@ -268,7 +263,8 @@ class _Replayer:
             self._replay_records(data, header, header.end)
         except Damaged:
             return self.position.end
-        return header.end if data[header.end :].strip(b"\0") else None
+        rest = data[header.end :]
+        return None if rest == bytes(len(rest)) else header.end
 
     def _read(self, segment: int) -> bytes:
         """Return a segment's contents. The most recently read segment is cached."""
