@@ -1,5 +1,6 @@
 """The plugin that `pytest.ini` loads: it picks the default tests, and a usable environment."""
 
+import gc
 import os
 import socket
 import tempfile
@@ -17,6 +18,12 @@ def pytest_configure(config: pytest.Config) -> None:
         _select_fast_tests(config)
     _shorten_temporary_folder()
     _bypass_proxies()
+
+
+def pytest_collection_finish() -> None:
+    # Otherwise, every full garbage collection would visit all modules and collected tests.
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

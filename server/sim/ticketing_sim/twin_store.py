@@ -48,8 +48,8 @@ class Copy:
         self._files[name] = bytes(size)
 
     def write_at(self, name: str, offset: int, data: bytes) -> None:
-        old = self.read(name)
-        self._files[name] = old[:offset].ljust(offset, b"\0") + data + old[offset + len(data) :]
+        old = memoryview(self.read(name).ljust(offset, b"\0"))
+        self._files[name] = b"".join((old[:offset], data, old[offset + len(data) :]))
 
     def sync(self, name: str) -> None:
         """Do nothing, because a copy never loses power."""

@@ -48,14 +48,13 @@ class TestFileLimit:
 
 
 def test_objects_that_survive_a_full_garbage_collection_are_frozen() -> None:
-    try:
-        service.freeze_survivors("stop", {"generation": 1})
-        service.freeze_survivors("start", {"generation": 2})
-        assert gc.get_freeze_count() == 0
-        service.freeze_survivors("stop", {"generation": 2})
-        assert gc.get_freeze_count() > 1_000
-    finally:
-        gc.unfreeze()
+    gc.unfreeze()  # The test runner has frozen its own objects.
+    service.freeze_survivors("stop", {"generation": 1})
+    service.freeze_survivors("start", {"generation": 2})
+    assert gc.get_freeze_count() == 0
+    gc.collect()  # Otherwise, earlier tests' garbage would be frozen too.
+    service.freeze_survivors("stop", {"generation": 2})
+    assert gc.get_freeze_count() > 1_000
 
 
 def test_objects_are_frozen_only_on_a_loop_that_leaves_no_cycles() -> None:

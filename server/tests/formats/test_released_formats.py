@@ -2,7 +2,9 @@
 
 import json
 import tarfile
+from functools import lru_cache
 from pathlib import Path
+from posixpath import basename, dirname
 from zlib import crc32
 
 import pytest
@@ -66,14 +68,15 @@ def limit_of(row: Values) -> int:
     return SPEC.constant("holder_limit_shared") if row.get("shared") else row.get("limit") or 1
 
 
-def files_in(commit: str, name: str, folder: str) -> dict[str, bytes]:
-    files = {}
+@lru_cache(maxsize=1)
+def unpacked(commit: str, name: str) -> dict[str, bytes]:
     with tarfile.open(FIXTURES / commit / f"{name}.tar.gz") as archive:
-        for member in archive:
-            parent, _, file = member.name.rpartition("/")
-            if parent == folder and (opened := archive.extractfile(member)):
-                files[file] = opened.read()
-    return files
+        return {it.name: file.read() for it in archive if (file := archive.extractfile(it))}
+
+
+def files_in(commit: str, name: str, folder: str) -> dict[str, bytes]:
+    files = unpacked(commit, name)
+    return {basename(path): files[path] for path in files if dirname(path) == folder}
 
 
 @pytest.mark.parametrize(("commit", "name", "folder"), DIRECTORIES)
