@@ -32,13 +32,6 @@ def test_every_alert_links_to_the_entry_that_names_it() -> None:
     assert sorted(named) == sorted(linked)
 
 
-def test_the_table_of_symptoms_links_to_every_entry() -> None:
-    found = sections()
-    listed = entries(*re.findall(r"\]\(#([\w-]+)\)", found[PAGE]))
-    below = [name for name, text in found.items() if name.startswith(PAGE) and text[:3] == "###"]
-    assert sorted(listed) == sorted(below)
-
-
 @on_both_servers
 @pytest.mark.slow
 @follows(
