@@ -9,6 +9,8 @@
  * and so may have registered that handler. Call this once, before the library uses OpenSSL.
  */
 bool tk_start_openssl();
+/* Makes a program's own OPENSSL_cleanup() call `handler` before it frees anything, where that is possible. */
+void tk_watch_openssl_cleanup(void (*handler)());
 /* Notes that the exit has come so far that OpenSSL's own handler may run at any moment. */
 void tk_expect_openssl_to_shut_down();
 bool tk_may_openssl_shut_down();

@@ -80,6 +80,36 @@ TEST(a_worker_keeps_its_lock_in_a_program_that_starts_openssl_before_its_client)
                            {tls_settings(), "openssl library reconnects"}}));
 }
 
+// Gives the client's thread time to crash.
+static void linger()
+{
+    sleep_for(50ms);
+    _exit(0);
+}
+
+// Each child exits at another point of its thread's reconnect, after which OpenSSL shuts down.
+static void exit_while_reconnecting(const Tls &own, void (*register_handlers)())
+{
+    for (int round = 0; round < 30; round++) {
+        in_a_child([&] {
+            register_handlers();
+            Client client(own.server->url(), own.options());
+            Ticket ticket = client.acquire("exit" + std::to_string(round), renewed_lease(short_lease()));
+            drop_connection(client);
+            sleep_for(round * 5ms);
+            std::exit(1);
+        });
+    }
+}
+
+TEST(a_program_calls_openssl_cleanup_at_exit_while_the_thread_reconnects)
+{
+    exit_while_reconnecting(tls(), [] {
+        std::atexit(linger);
+        std::atexit(reinterpret_cast<void (*)()>(dlsym(RTLD_DEFAULT, "OPENSSL_cleanup")));
+    });
+}
+
 // In the remaining tests, OpenSSL starts before the library is loaded.
 
 TEST(a_late_plug_in_keeps_its_lock_in_its_own_exit_handlers_and_without_tls)
@@ -176,22 +206,7 @@ TEST(a_look_up_that_ends_during_the_exit_is_left_to_the_program)
     });
 }
 
-// Each child exits at another point of its thread's reconnect, after which OpenSSL shuts down.
 TEST(a_program_exits_while_the_thread_reconnects_over_tls)
 {
-    with_openssl_first(__func__, 0, [](Tls &own) {
-        for (int round = 0; round < 30; round++) {
-            in_a_child([&] {
-                last_exit_handler = [] {
-                    sleep_for(50ms);
-                    _exit(0);
-                };
-                Client client(own.server->url(), own.options());
-                Ticket ticket = client.acquire("exit" + std::to_string(round), renewed_lease(short_lease()));
-                drop_connection(client);
-                sleep_for(round * 5ms);
-                std::exit(1);
-            });
-        }
-    });
+    with_openssl_first(__func__, 0, [](Tls &own) { exit_while_reconnecting(own, [] { last_exit_handler = linger; }); });
 }
