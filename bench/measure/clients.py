@@ -59,6 +59,8 @@ _PIP = (
     *(sys.executable, "-m", "pip", "install", "--quiet", "--upgrade", f"--target={_PACKAGES}"),
     "--requirement=bench/clients/python/requirements.txt",
 )
+_GEMS = Path("/usr/share/rubygems-integration/all/gems")
+_REDIS_RB = tuple(f"-I{folder}" for folder in _GEMS.glob("redis-[0-9]*/lib"))
 PROGRAMS = (
     Program("python", "Python, asyncio", (), (*_PYTHON, "asyncio"), (_PIP,)),
     Program(
@@ -123,6 +125,15 @@ PROGRAMS = (
     ),
     # It has no goal, because the peer has a parser in C.
     Program("ruby", "Ruby", ("ruby",), ("ruby", "bench/clients/ruby/main.rb"), goal=None),
+    # Debian's redis-rb is plain Ruby, but its hiredis driver is compiled for Debian's own Ruby.
+    Program(
+        "ruby",
+        "Ruby 4 with YJIT",
+        ("ruby4",),
+        ("ruby4", "--yjit", *_REDIS_RB, "bench/clients/ruby/main.rb"),
+        variant="yjit",
+        goal=None,
+    ),
     Program(
         "c",
         "C",

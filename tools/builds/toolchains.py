@@ -239,7 +239,10 @@ ARM64_TOOLS = (
         has_substitute=has_arm64_target,
     ),
 )
-BENCH_TOOLS = (Tool("ZooKeeper", "the bench's peer", str(ZOOKEEPER_JAR), ("zookeeper",)),)
+BENCH_TOOLS = (
+    Tool("ZooKeeper", "the bench's peer", str(ZOOKEEPER_JAR), ("zookeeper",)),
+    from_conda("Ruby", "the bench's rows with YJIT", "ruby4", "ruby=4", "bin/ruby"),
+)
 LEVEL_TOOLS = {
     "full": FULL_TOOLS,
     "machines": MACHINE_TOOLS,

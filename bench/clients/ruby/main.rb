@@ -9,7 +9,8 @@ require 'redis'
 
 LEASE = 60
 WORK = Float(ARGV.fetch(6))
-DRIVERS = { 'redis-rb' => :ruby, 'redis-rb+hiredis' => :hiredis }.freeze
+HIREDIS = Gem::Specification.find_all_by_name('hiredis').empty? ? {} : { 'redis-rb+hiredis' => :hiredis }
+DRIVERS = { 'redis-rb' => :ruby, **HIREDIS }.freeze
 
 def now
   Process.clock_gettime(Process::CLOCK_MONOTONIC)
