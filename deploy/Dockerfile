@@ -1,4 +1,4 @@
-# docker build -f deploy/Dockerfile -t ticketing-server:1.2.0 server
+# docker build -f deploy/Dockerfile -t ticketing-server:1.3.0 server
 #
 # You can set every setting as an environment variable; docs/settings.md lists them. The server writes only to its volumes.
 # It needs TICKETING_SECRET (or a secret file), and either TLS or TICKETING_ALLOW_PLAINTEXT=on.

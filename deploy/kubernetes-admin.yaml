@@ -55,7 +55,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: admin
-      image: ticketingd:1.2.0
+      image: ticketingd:1.3.0
       # The image has no sleep, so a server in memory mode keeps the pod running. It has no use for the volume, and nobody can reach it.
       command: [/ticketingd, "--listen=127.0.0.1:0", --data-dir=off, --http-listen=off, --admin-listen=off]
       workingDir: /var/lib/ticketing

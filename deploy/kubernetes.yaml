@@ -1,8 +1,8 @@
 # A cluster of three nodes with TLS, for use without Helm. This file is made from the chart in deploy/helm. Under "image" below, write
-# YOUR-REGISTRY/ticketingd:1.2.0. Then install ticketingd as docs/install.md says, and run this in the root of your clone:
+# YOUR-REGISTRY/ticketingd:1.3.0. Then install ticketingd as docs/install.md says, and run this in the root of your clone:
 #
-#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:1.2.0 server
-#   docker push YOUR-REGISTRY/ticketingd:1.2.0
+#   docker build --file deploy/Dockerfile.ticketingd --tag YOUR-REGISTRY/ticketingd:1.3.0 server
+#   docker push YOUR-REGISTRY/ticketingd:1.3.0
 #   mkdir -p -m 700 ~/ticketing-private && cd ~/ticketing-private
 #   ticketingd certificates certs --host ticketing.ticketing.svc --host '*.ticketing-nodes.ticketing.svc' --host localhost
 #   kubectl create namespace ticketing
@@ -152,7 +152,7 @@ spec:
               app.kubernetes.io/name: ticketing
       containers:
         - name: server
-          image: ticketingd:1.2.0
+          image: ticketingd:1.3.0
           imagePullPolicy: IfNotPresent
           env:
             - name: TICKETING_SLOT

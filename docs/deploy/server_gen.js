@@ -2,7 +2,7 @@
 "use strict";
 
 const SERVER = {
-  "version": "1.2.0",
+  "version": "1.3.0",
   "ports": {
     "client": 5225,
     "peer": 5227,

@@ -40,7 +40,7 @@ extern "C" {
 #endif
 
 /** The version of this library. */
-#define TICKETING_VERSION "1.2.0"
+#define TICKETING_VERSION "1.3.0"
 
 /**
  * Returns the name of a status, such as "timeout" or "held". All Ticketing clients use the same

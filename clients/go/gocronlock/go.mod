@@ -5,7 +5,7 @@ go 1.27
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
-	github.com/ticketing-project/ticketing/clients/go v1.2.0
+	github.com/ticketing-project/ticketing/clients/go v1.3.0
 )
 
 require (

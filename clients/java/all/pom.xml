@@ -7,7 +7,7 @@
 
   <groupId>io.github.ticketing-project</groupId>
   <artifactId>ticketing-jvm</artifactId>
-  <version>1.2.0</version>
+  <version>1.3.0</version>
   <packaging>pom</packaging>
 
   <modules>

@@ -6,7 +6,7 @@
 
   <groupId>io.github.ticketing-project</groupId>
   <artifactId>ticketing-frameworks</artifactId>
-  <version>1.2.0</version>
+  <version>1.3.0</version>
   <packaging>pom</packaging>
 
   <name>Ticketing for Java frameworks</name>

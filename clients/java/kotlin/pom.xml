@@ -6,7 +6,7 @@
 
   <groupId>io.github.ticketing-project</groupId>
   <artifactId>ticketing-client-kotlin</artifactId>
-  <version>1.2.0</version>
+  <version>1.3.0</version>
 
   <name>Ticketing client for Kotlin</name>
   <description>Coroutines for the Java client of Ticketing, a distributed lock server</description>

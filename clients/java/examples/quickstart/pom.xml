@@ -14,7 +14,7 @@
     <dependency>
       <groupId>io.github.ticketing-project</groupId>
       <artifactId>ticketing-client</artifactId>
-      <version>1.2.0</version>
+      <version>1.3.0</version>
     </dependency>
   </dependencies>
 

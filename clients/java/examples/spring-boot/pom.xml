@@ -22,7 +22,7 @@
     <dependency>
       <groupId>io.github.ticketing-project</groupId>
       <artifactId>ticketing-spring-boot</artifactId>
-      <version>1.2.0</version>
+      <version>1.3.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -7,7 +7,7 @@
   <parent>
     <groupId>io.github.ticketing-project</groupId>
     <artifactId>ticketing-frameworks</artifactId>
-    <version>1.2.0</version>
+    <version>1.3.0</version>
   </parent>
   <artifactId>ticketing-framework-tests</artifactId>
 

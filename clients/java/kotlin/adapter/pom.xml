@@ -8,7 +8,7 @@
 
   <groupId>io.github.ticketing-project</groupId>
   <artifactId>ticketing-adapter-kotlin</artifactId>
-  <version>1.2.0</version>
+  <version>1.3.0</version>
 
   <properties>
     <kotlin.version>2.5.0</kotlin.version>

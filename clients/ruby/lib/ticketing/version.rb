@@ -2,5 +2,5 @@
 
 module Ticketing
   # The version of this gem.
-  VERSION = '1.2.0'
+  VERSION = '1.3.0'
 end

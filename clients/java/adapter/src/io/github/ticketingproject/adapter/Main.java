@@ -123,7 +123,7 @@ public final class Main {
                     Answer.ok()
                             .with("protocol", 1)
                             .with("language", "java")
-                            .with("client", "1.2.0")
+                            .with("client", "1.3.0")
                             .with("runtime", "java" + Runtime.version().feature())
                             .with("features", FEATURES)
                             .with("digest", ConstantsGen.SPEC_DIGEST);

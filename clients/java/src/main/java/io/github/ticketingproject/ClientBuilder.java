@@ -29,7 +29,7 @@ import javax.net.ssl.SSLSocketFactory;
  */
 public final class ClientBuilder {
     /** The version of this client. */
-    static final String VERSION = "1.2.0";
+    static final String VERSION = "1.3.0";
 
     private static final int SEED_BYTES = 16;
 
