@@ -63,7 +63,7 @@ def test_memory_is_returned_although_a_few_tickets_remain(
         pytest.importorskip("ticketing_engine")
     server = start(engine=engine) if engine else start()
     client, numbers = connect(server), list(range(count))
-    most_bytes = memory_bytes(server) + 12 * MIB if engine else 20_000_000
+    most_bytes = memory_bytes(server) + 12 * MIB
     assert client.execute(acquire(n, b"%d" % n) for n in numbers) == b"A" * count
     assert client.execute(acquire(count + n, b"%d" % n) for n in numbers) == b""
     assert memory_bytes(server) > 3 * most_bytes / 2

@@ -19,7 +19,7 @@ from tests.programs.flood import flooder
 from tests.programs.hand_made_peer import NodeWithPeer
 from tests.programs.marks import only_ticketingd
 from tests.programs.refusals import OPENS, injected, logs, strace
-from tests.programs.servers import PYTHON, Cluster, Server
+from tests.programs.servers import PYTHON, Cluster, Server, gauge
 
 pytestmark = pytest.mark.slow
 
@@ -164,9 +164,10 @@ def test_a_replay_waits_for_a_descriptor(
 ) -> None:
     cluster = running(program, stack, tmp_path)
     assert answer(cluster.nodes[cluster.leader(WAIT_S, unanimous=True)], b"key") == c.REPLY_GRANTED
+    first, *others = cluster.nodes
+    eventually(lambda: gauge(first, "tickets") == 1, "the first node has something to replay")
     for node in cluster.nodes:
         node.kill()
-    first, *others = cluster.nodes
     first.start()
     with injected(first.pid, OPENS, "error=EMFILE"):
         start_together(others)
