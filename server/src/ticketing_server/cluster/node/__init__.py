@@ -10,26 +10,18 @@ This file takes the input. `turns` does the work of a turn, and `disk` reacts to
 
 from collections.abc import Callable, Iterator
 
-from ticketing_server.cluster import entries as entries
-from ticketing_server.cluster import log_usage as log_usage
 from ticketing_server.cluster import snapshot_file, status
-from ticketing_server.cluster.backlog import Backlog as Backlog
-from ticketing_server.cluster.callers import Callers as Callers
 from ticketing_server.cluster.comparisons import Comparisons
-from ticketing_server.cluster.leadership import NOBODY as NOBODY
 from ticketing_server.cluster.leadership import Leadership
 from ticketing_server.cluster.membership import Membership
 from ticketing_server.cluster.node.disk import Disk
 from ticketing_server.cluster.node.turns import Turns
-from ticketing_server.cluster.proposals import Proposals as Proposals
 from ticketing_server.cluster.readiness import Readiness
 from ticketing_server.cluster.replica import Replica
 from ticketing_server.cluster.serving import Serving
 from ticketing_server.cluster.serving.refusals import DISK_FULL
-from ticketing_server.cluster.serving.refusals import LOG_GONE as LOG_GONE
 from ticketing_server.cluster.snapshots import Snapshots
 from ticketing_server.cluster.successor import Successor, must_stop
-from ticketing_server.cluster.values import NO_EFFECTS as NO_EFFECTS
 from ticketing_server.cluster.values import (
     Applied,
     ClusterStatus,
@@ -49,14 +41,9 @@ from ticketing_server.raft.messages import (
     Reverted,
     Snapshot,
 )
-from ticketing_server.raft.messages import NOOP as NOOP
-from ticketing_server.raft.messages import Entry as Entry
-from ticketing_server.raft.state import FOLLOWER as FOLLOWER
 from ticketing_server.raft.state import LEADER, Restored
 from ticketing_server.raft.timing import Timing, Windows
 from ticketing_server.storage import stop_files
-from ticketing_server.table.deadlines import NEVER as NEVER
-from ticketing_server.table.interface import WORK_MAX as WORK_MAX
 from ticketing_server.table.interface import Table
 from ticketing_server.table.python.table import PythonTable
 

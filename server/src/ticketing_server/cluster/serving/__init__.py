@@ -32,16 +32,12 @@ from ticketing_server.cluster.values import NodeSettings
 from ticketing_server.dispatcher.base import PART_BYTES, SECOND, BaseDispatcher, new_output
 from ticketing_server.dispatcher.connections import ENDING, Connection, named
 from ticketing_server.dispatcher.interface import Counters, Output
-from ticketing_server.dispatcher.load import Load as Load
-from ticketing_server.dispatcher.load import load_of as load_of
 from ticketing_server.dispatcher.queries import counters
 from ticketing_server.dispatcher.totals import Totals
 from ticketing_server.protocol import constants_gen as c
 from ticketing_server.protocol import wire
 from ticketing_server.protocol.limits import SHARING_VERSION, Limits
 from ticketing_server.protocol.session import STANDALONE, ModeAndSlot
-from ticketing_server.protocol.session import Parsed as Parsed
-from ticketing_server.protocol.wire import Command as Command
 from ticketing_server.raft.messages import Entry
 from ticketing_server.table import batches
 from ticketing_server.table.interface import Replies
