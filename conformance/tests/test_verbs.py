@@ -182,16 +182,18 @@ def test_an_open_that_runs_out_of_time_gets_further_attempts(monkeypatch, kind, 
 
 
 @pytest.mark.parametrize(
-    ("start_ms", "steps", "attempts"),
+    ("start_ms", "endpoints", "steps", "attempts"),
     [
-        (4_500, "await as=c -> ok elapsed_ms<=4000", NARROW_ATTEMPTS),
-        (4_500, "ping -> err", NARROW_ATTEMPTS),
-        (100, "await as=c -> err", 1),
-        (4_500, "await as=c\n  ping -> err", 1),
+        (4_500, "a", "await as=c -> ok elapsed_ms<=4000", NARROW_ATTEMPTS),
+        (4_500, "a", "ping -> err", NARROW_ATTEMPTS),
+        (1_500, "a", "await as=c -> err", 1),
+        (1_500, "a,b", "await as=c -> err", NARROW_ATTEMPTS),
+        (100, "a,b", "await as=c -> err", 1),
+        (4_500, "a", "await as=c\n  ping -> err", 1),
     ],
 )
 def test_a_slow_start_of_a_detached_open_gets_further_attempts(
-    monkeypatch, start_ms, steps, attempts
+    monkeypatch, start_ms, endpoints, steps, attempts
 ):
     opens = []
 
@@ -204,5 +206,6 @@ def test_a_slow_start_of_a_detached_open_gets_further_attempts(
     monkeypatch.setattr(runner, "WHOLE_SCALE", 1)
     monkeypatch.setattr(Run, "adapter", lambda *_: None)
     monkeypatch.setattr(Run, "_answer", answer)
-    assert run(f"  open as=c detach=1\n  {steps}").verdict == "failed"
+    opening = f'open as=c url="ticketing://{endpoints}" detach=1'
+    assert run(f"  {opening}\n  {steps}").verdict == "failed"
     assert len(opens) == attempts

@@ -12,7 +12,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ticketing_server.protocol.constants_gen import CLIENT_CONNECT_TIMEOUT_MS
+from ticketing_server.protocol.constants_gen import (
+    CLIENT_CONNECT_TIMEOUT_MS,
+    CLIENT_CONNECT_TIMEOUT_SEVERAL_MS,
+)
 from ticketing_server.testing import ServerBroken
 
 from ticketing_conformance.adapters.languages import AdapterPool, Language
@@ -133,7 +136,7 @@ class Run:
         self._environment: dict[str, str] = {}
         self._started: dict[str, int] = {}
         self._opening: dict[str, int] = {}
-        """When each detached `open` began, until it has been awaited."""
+        """When each detached `open` runs out of time to connect, until it has been awaited."""
         self._stopwatches: dict[str, int] = {}
         self._random = random.Random(case.id)
         self.outcome = Outcome()
@@ -176,8 +179,7 @@ class Run:
         except FAILURES as error:
             self._fail(f"{self._case.path.name}:{error}", error)
             self.outcome.ran_out_of_connect_time |= any(
-                _milliseconds(begun, time.monotonic_ns()) >= CLIENT_CONNECT_TIMEOUT_MS
-                for begun in self._opening.values()
+                time.monotonic_ns() >= deadline for deadline in self._opening.values()
             )
         finally:
             self.outcome.captures = self._context.captures()
@@ -237,7 +239,7 @@ class Run:
         if values.get("detach") == 1:
             self._started[name] = started
             if step.verb == "open":
-                self._opening[name] = started
+                self._opening[name] = started + self._connect_timeout_ms(values) * 1_000_000
         answer = self._answer(step, fill(step.adapter, variables), words, values)
         ended = time.monotonic_ns()
         self._say(step, answer)
@@ -249,7 +251,7 @@ class Run:
             "took_ms": _milliseconds(started, ended),
             "elapsed_ms": _milliseconds(begun, ended),
         }
-        self._compare(step, Answer(answer.status, {**answer.fields, **times}))
+        self._compare(step, Answer(answer.status, {**answer.fields, **times}), values)
         if step.verb == "await" and not _expects_pending(step):
             self._opening.pop(name, None)
 
@@ -341,7 +343,11 @@ class Run:
                 self._context.variables[name] = dict(merged)
                 return
 
-    def _compare(self, step: Step, answer: Answer) -> None:
+    def _connect_timeout_ms(self, values: dict[str, Any]) -> int:
+        url = values.get("url", self._context.variables.get("url"))
+        return CLIENT_CONNECT_TIMEOUT_SEVERAL_MS if "," in str(url) else CLIENT_CONNECT_TIMEOUT_MS
+
+    def _compare(self, step: Step, answer: Answer, values: dict[str, Any]) -> None:
         reasons = []
         omitted = OPTIONAL_FIELDS - answer.fields.keys() if self._language.own_folder else ()
         for expected in step.expected:
@@ -362,7 +368,7 @@ class Run:
         if step.verb == "open" and answer.fields.get("kind") == "connection":
             took_ms = answer.fields["took_ms"]
             assert isinstance(took_ms, int)
-            self.outcome.ran_out_of_connect_time = took_ms >= CLIENT_CONNECT_TIMEOUT_MS
+            self.outcome.ran_out_of_connect_time = took_ms >= self._connect_timeout_ms(values)
         raise StepFailed(f"got {answer.text()}: {'; or '.join(reasons)}")
 
     def _say(self, step: Step, answer: Answer | None) -> None:
