@@ -168,7 +168,7 @@ def read_log(directory: Directory, log_id: int, *, is_live: bool = False) -> Rec
     while first - 1 in numbers:
         first -= 1
     segments = list(range(first, last.segment + 1))
-    reader = _Replayer(directory, log_id, first)
+    reader = _Replayer(directory, log_id, first, {last.segment: data})
     try:
         for number in segments[:-1]:
             reader.read_whole(number)
@@ -213,11 +213,13 @@ def last_header(data: bytes, log_id: int, segment: int) -> Header | None:
 class _Replayer:
     """Reads log segments in order, checking that no record group is out of sequence."""
 
-    def __init__(self, directory: Directory, log_id: int, first: int) -> None:
-        """`first` is the number of the oldest segment that hasn't been deleted."""
+    def __init__(
+        self, directory: Directory, log_id: int, first: int, loaded: dict[int, bytes]
+    ) -> None:
+        """`first` is the oldest segment's number. `loaded` has the segments that are in memory."""
         self._directory = directory
         self._log_id = log_id
-        self._ahead = (0, b"")
+        self._loaded = loaded
         self.replay = Replay()
         self.segment = first
         self.position = beginning(log_id)
@@ -234,6 +236,7 @@ class _Replayer:
         The next segment's header gives the offset at which this segment's records end.
         """
         data = self._read(segment)
+        del self._loaded[segment]
         self.segment = segment + 1
         next_header = self._header(self._read(segment + 1), 0)
         self.segment = segment
@@ -263,14 +266,14 @@ class _Replayer:
             self._replay_records(data, header, header.end)
         except Damaged:
             return self.position.end
-        rest = data[header.end :]
-        return None if rest == bytes(len(rest)) else header.end
+        is_rest_blank = data.count(0, header.end) >= len(data) - header.end
+        return None if is_rest_blank else header.end
 
     def _read(self, segment: int) -> bytes:
-        """Return a segment's contents. The most recently read segment is cached."""
-        if self._ahead[0] != segment:
-            self._ahead = segment, self._directory.read(segment_name(segment))
-        return self._ahead[1]
+        """Return a segment's contents, and keep them until the segment is replayed."""
+        if segment not in self._loaded:
+            self._loaded[segment] = self._directory.read(segment_name(segment))
+        return self._loaded[segment]
 
     def _header(self, data: bytes, offset: int) -> Header:
         header = decode_header(data, offset, self._log_id, self.segment)
