@@ -121,7 +121,7 @@ def test_a_short_call_finds_a_moved_cluster_with_slow_look_ups(cluster, clients,
 def test_close_releases_at_a_moved_cluster_with_slow_look_ups(cluster, clients, dns):
     """REQ-NAMES-LATE REQ-SHUT-OFFLINE"""
     cluster.start()
-    open_and_settle(cluster, clients, dns)
+    open_and_settle(cluster, clients, dns, release_on_close=1)
     clients.outlast_caches()
     clients.expect("acquire", key=b"held")
     move_and_slow_down(dns)
