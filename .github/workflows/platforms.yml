@@ -26,7 +26,7 @@ jobs:
       - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/toolchains
-      - run: ./nox -s full -- --only tests/ticketingd --only programs/quick --only programs/slow
+      - run: ./nox -s full -- --only tests/ticketingd --only programs/quick --only programs/slow --only programs/one-core
 
   # The Python server doesn't run on Windows, so these jobs build the code and run only tests that need no server.
   windows:
