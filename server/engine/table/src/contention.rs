@@ -96,7 +96,7 @@ impl Contention {
             self.drop_lesser_half();
         }
         let at = self.tallies.len();
-        let tally = self.tallies.push_mut(Tally {
+        self.tallies.push(Tally {
             buffer: [0; KEY_BYTES_MAX],
             key_bytes: key.len(),
             hash,
@@ -107,7 +107,7 @@ impl Contention {
             hold: Hold::default(),
             wait: Wait::default(),
         });
-        tally.buffer[..key.len()].copy_from_slice(key);
+        self.tallies[at].buffer[..key.len()].copy_from_slice(key);
         self.add_to_index(at);
         self.recent = (cell, at);
         at
