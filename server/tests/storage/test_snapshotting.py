@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -16,18 +17,22 @@ from ticketing_server.driver.disk.snapshotting import SnapshotFailed, make_from,
 from ticketing_server.protocol.limits import Limits
 from ticketing_server.raft.messages import BATCH, NOOP, Entry, HardState, Snapshot
 from ticketing_server.storage.directory import UnusableDirectory
-from ticketing_server.storage.store import Store
-from ticketing_server.storage.wal import read_log, segment_name
+from ticketing_server.storage.records import SECTOR
+from ticketing_server.storage.store import Sizes, Store
+from ticketing_server.storage.wal import read_log, segment_name, segments_of
 from ticketing_server.table import batches
 from ticketing_server.table.link import TableLink
 
 from tests.storage.stores import (
     CLUSTER,
+    FIRST_SAVE,
     FOUNDING,
     SMALL,
     entropy,
+    entry_save,
     group_headers,
     log_up_to,
+    open_store,
     save_of,
 )
 
@@ -168,6 +173,23 @@ def test_a_reader_beside_a_writer_takes_a_bad_group_for_the_end_of_the_log() -> 
     assert replay.entries == [FOUNDING]
     with pytest.raises(UnusableDirectory, match="a record has changed"):
         read_log(directory, of_entry_2.log_id)
+
+
+def test_a_reader_that_missed_a_new_segments_first_write_keeps_the_earlier_segment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with closing(RealDirectory(tmp_path / "data")) as directory:
+        store, _, _, identity = open_store(directory, sizes=Sizes(8 * SECTOR, 8 * SECTOR))
+        store.write([FIRST_SAVE])
+        for index in range(2, 11):
+            store.write([entry_save(index, size=9)])
+        assert segments_of(directory) == [1, 2]
+        read, name = directory.read, segment_name(2)
+        stale = {name: bytes(SECTOR) + read(name)[SECTOR:]}
+        monkeypatch.setattr(directory, "read", lambda it: stale.pop(it, None) or read(it))
+        replay = read_log(directory, identity.log_id, is_live=True).replay
+    assert not stale
+    assert replay.highest_index.get(1, 0) > 1
 
 
 def test_a_snapshot_that_is_replaced_during_a_read_is_not_reported_as_lost(

@@ -168,7 +168,8 @@ def read_log(directory: Directory, log_id: int, *, is_live: bool = False) -> Rec
     while first - 1 in numbers:
         first -= 1
     segments = list(range(first, last.segment + 1))
-    reader = _Replayer(directory, log_id, first, {last.segment: data})
+    # A live read may have missed the segment's first header, which a second read finds.
+    reader = _Replayer(directory, log_id, first, {} if is_live else {last.segment: data})
     try:
         for number in segments[:-1]:
             reader.read_whole(number)
