@@ -42,7 +42,7 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
     <!-- The adapters declare their frameworks as provided, so each program chooses its own versions. -->
-    <shedlock.version>7.12.0</shedlock.version>
+    <shedlock.version>7.12.0</shedlock.version> <!-- We can't fetch shedlock-spring 7.13 yet. -->
     <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
 
