@@ -30,7 +30,7 @@ from tests.plain_client import SIGN_OF_LIFE, PlainClient
 from tests.programs.durable_servers import FILLER, KEEPS_WAITERS, make_queue_long
 from tests.programs.flood import HOUR_MS, acquire, flooder, long_keys
 from tests.programs.io_sweep.tracer import thread_states
-from tests.programs.servers import gauge
+from tests.programs.servers import comparisons, gauge, state
 
 POLL_S = 0.1
 OLD_SECRET, NEW_SECRET = "the-secret-before-the-reload", "the-secret-after-the-reload"
@@ -190,7 +190,7 @@ class Life:
         self.check_grants(leader, dict(self.grants))
         self.grant(leader)
         if leader is not self.node:
-            self.until(lambda: _state(self.node) == _state(leader), "it has the leader's state")
+            self.until(_are_level([self.node, leader]), "it has the leader's state")
 
     def write(self, server: ServerProcess, megabytes: float) -> None:
         """Add this much to the log."""
@@ -259,9 +259,24 @@ def alone(program: list[str], path: Path, **settings: str) -> ServerProcess:
     return server
 
 
-def _state(server: ServerProcess) -> tuple[int, str]:
-    page = _page(server)
-    return page["applied"], page["checksum"]
+def _are_level(servers: list[ServerProcess]) -> Callable[[], bool]:
+    """Return a test of whether the servers have reached the same state.
+
+    With a large table, `/status` is cached for seconds, while the log gets an entry every second.
+    The pages may then never agree, so the servers' own comparisons count too.
+    """
+    goals: list[float] = []
+
+    def holds() -> bool:
+        if len({state(server) for server in servers}) == 1:
+            return True
+        counts = [comparisons(server, "same") for server in servers]
+        if not goals:
+            # Each of two peers may have sent an old report, which proves nothing about the present.
+            goals.extend(count + 3 for count in counts)
+        return all(count >= goal for count, goal in zip(counts, goals, strict=True))
+
+    return holds
 
 
 def copy_state(source: Path, target: Path, step: Step) -> None:
@@ -384,7 +399,7 @@ def _write_without(life: Life, absent: ServerProcess, megabytes: float) -> list[
     """Let all nodes catch up, and then write more without one of them. Return the others."""
     life.start(*life.servers)
     life.until(lambda: passes(life.check_all), "the cluster serves")
-    life.until(lambda: len({_state(server) for server in life.servers}) == 1, "all are level")
+    life.until(_are_level(life.servers), "all are level")
     absent.kill()
     others = life.running()
 
@@ -399,7 +414,7 @@ def _write_without(life: Life, absent: ServerProcess, megabytes: float) -> list[
         life.grant(leader)
 
     eventually(lambda: passes(write), "the others take the entries")
-    eventually(lambda: len({_state(server) for server in others}) == 1, "both have everything")
+    eventually(_are_level(others), "both have everything")
     return others
 
 
