@@ -81,7 +81,7 @@ def test_a_bad_file_is_reported_until_it_is_repaired(
     replace_file(tmp_path / setting, text)
     node.send_signal(signal.SIGHUP)
     eventually(lambda: re.search(f"reload_failed what={what}: .*{cause}", node.log), cause)
-    assert failing(node) == [label]
+    eventually(lambda: failing(node) == [label], "the cached metrics show the failure")
     replace_file(tmp_path / setting, good)
     node.send_signal(signal.SIGHUP)
     eventually(lambda: failing(node) == [], "the repair")
