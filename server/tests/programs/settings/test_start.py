@@ -138,15 +138,15 @@ class TestExitCodes:
         assert said.startswith(f"{program_name(program)}: --listen unix:{path}: a file that")
 
     def test_3_for_a_name_that_does_not_resolve(self, program: list[str]) -> None:
+        # glibc refuses a name that begins with a hyphen, without asking a name server.
         done = run(
             program,
-            "--listen",
-            "no-such-host.invalid:0",
+            "--listen=-no-such-host.invalid:0",
             "--allow-plaintext=on",
             TICKETING_SECRET=SECRET,
         )
         assert done.returncode == 3
-        assert "--listen no-such-host.invalid:0: " in done.stderr
+        assert "--listen -no-such-host.invalid:0: " in done.stderr
 
     def test_0_after_a_drain(self, program: list[str]) -> None:
         with Server(program) as server, PlainClient(server.address) as client:
