@@ -50,6 +50,11 @@ def connect(server: Server) -> socket.socket:
     return socket.create_connection(server.address_of("admin-listen"), WAIT_S)
 
 
+def expect_metric(server: Server, text: str) -> None:
+    """Wait for a metric, because the server caches a page that was slow to make."""
+    eventually(lambda: text in server.get("/metrics"), f"the metrics show {text}")
+
+
 def exchange(server: Server, data: bytes) -> tuple[int, bytes]:
     """Send bytes to the admin port, and return the response's status and body."""
     with connect(server) as connection, HTTPResponse(connection) as response:
@@ -184,12 +189,13 @@ def test_certificates_name_the_caller_and_are_reloaded(start: Start, tmp_path: P
     (live / old.server_key.name).write_text("damaged")
     server.send_signal(signal.SIGHUP)
     server.logs("reload_failed what=admin: --admin-tls-key")
-    assert 'reload_failing{file="admin-tls"} 1' in server.get("/metrics")
+    expect_metric(server, 'reload_failing{file="admin-tls"} 1')
     PYTHON_TOOL.output("status", *words(old))
 
     shutil.copytree(tmp_path / "new", live, dirs_exist_ok=True)
     server.send_signal(signal.SIGHUP)
     server.logs("reloaded what=admin\n")
+    eventually(lambda: expiries() != before, "the metrics show a new certificate")
     assert {use for use, end in expiries().items() if end != before[use]} == set(before) - {
         "server"
     }
@@ -220,11 +226,11 @@ def test_secrets_are_reloaded_but_never_shared_with_a_team(start: Start, tmp_pat
     status = ("status", *at(server), "--secret-file")
     reload("admin", "short", "reload_failed what=admin: .*must have 16 to")
     reload("admin", f"ops {team}", "reload_failed what=admin: .*would also open administration")
-    assert 'reload_failing{file="admin-secret-file"} 1' in server.get("/metrics")
+    expect_metric(server, 'reload_failing{file="admin-secret-file"} 1')
     PYTHON_TOOL.output(*status, write("mine", SECRET))
     assert "wrong secret" in PYTHON_TOOL.refusal(REFUSED, *status, write("mine", team))
     reload("admin", f"next {OTHER}", "reloaded what=admin names=next")
-    assert 'reload_failing{file="admin-secret-file"} 0' in server.get("/metrics")
+    expect_metric(server, 'reload_failing{file="admin-secret-file"} 0')
     PYTHON_TOOL.output(*status, write("mine", OTHER))
     assert "wrong secret" in PYTHON_TOOL.refusal(REFUSED, *status, write("mine", SECRET))
     reload("teams", f"billing {OTHER}", "reload_failed what=secrets: .*would also open admin")

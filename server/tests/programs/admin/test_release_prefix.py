@@ -43,7 +43,7 @@ def test_only_yes_releases_the_tickets_under_the_prefix(
         text = tool.output(*command, "--yes", "--reason", "leaked")
         assert text.endswith("\nreleased 33 tickets under b/\n")
         assert all(ticket.wait_lost(WAIT_S) for ticket in under)
-        assert gauge(server, "tickets") == len(others)
+        eventually(lambda: gauge(server, "tickets") == len(others), "only the others are left")
     assert server.terminate() == 0
     assert server.log.count("reason=leaked") == 33
 

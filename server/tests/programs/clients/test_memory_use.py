@@ -147,7 +147,7 @@ def test_clients_that_never_read_are_closed(start: Start, connect: Connect) -> N
             client.socket.sendall(frame(c.OP_INSPECT, 1, b"k") * 5000)
     eventually(lambda: gauge(server, 'connections_closed_total{reason="slow_reader"}') >= 90)
     assert holder.execute([acquire(20, b"another key")]) == b"A"
-    assert gauge(server, "tickets") == 17
+    eventually(lambda: gauge(server, "tickets") == 17, "the new ticket is counted")
     assert f"limit_reached resource=buffered_bytes limit={4 * MIB}" in server.log
     assert "the server's buffers are full" in server.log
 

@@ -46,7 +46,7 @@ def test_a_stuck_ticket_shows_everywhere(program: list[str], tool: Tool, tmp_pat
         server.reload()
         assert gauge(server, "stuck_tickets") == 1
         tool.output("force-release", r"a key\x0a", str(token), *at(server))
-        assert gauge(server, "stuck_tickets") == 0
+        eventually(lambda: gauge(server, "stuck_tickets") == 0, "no ticket is stuck")
         assert get(server, "overview")["stuck"] == []
 
 

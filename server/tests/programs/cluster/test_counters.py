@@ -105,7 +105,7 @@ def test_a_relayed_client_is_no_welcome_of_the_leader(
     nodes.connect()
     assert gauge(nodes.leader, "leader_welcomes_total") == before
     nodes.open(nodes.leader).say_hello(SECRET, "near", 1)
-    assert gauge(nodes.leader, "leader_welcomes_total") == before + 1
+    eventually(lambda: gauge(nodes.leader, "leader_welcomes_total") == before + 1, "it counts")
 
 
 @pytest.mark.parametrize("end", [Server.kill, Server.terminate], ids=["killed", "stopped"])

@@ -27,7 +27,7 @@ def test_a_ticket_is_ended_with_its_token_and_a_reason(
         assert gauge(server, "tickets") == 1
         answer = post(server, "release", **asked, reason="it hangs")
         assert answer == (200, "The ticket for orders/42 has ended.")
-        assert gauge(server, "tickets") == 0
+        eventually(lambda: gauge(server, "tickets") == 0, "the ticket is gone")
         line = server.logs(" admin_call .*it hangs")
         assert f"call=force_release caller=ops key=orders/42 token={token}" in line
 
