@@ -140,10 +140,10 @@ def rotating(folder: Path) -> Iterator[tuple[str, dict[str, str], Rotate]]:
     )
 
     def reload(secrets: str) -> None:
-        reloads = server.log.count("reloaded")
+        reloads = server.log.count("reloaded what=secrets")
         servers_file.write_text(secrets)
         server.send_signal(signal.SIGHUP)
-        eventually(lambda: server.log.count("reloaded") > reloads)
+        eventually(lambda: server.log.count("reloaded what=secrets") > reloads)
 
     def rotate() -> None:
         for file in (ca, made.client_cert, made.client_key):

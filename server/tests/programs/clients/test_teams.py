@@ -115,7 +115,7 @@ def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> No
         assert teams.refusal(secret) == c.ERROR_AUTH_FAILED
     assert teams.gauge("secret_connections") == {}
 
-    teams.reload("info reloaded", rules=RULES)
+    teams.reload("info reloaded what=secrets", rules=RULES)
     assert teams.prefix(A) == "a/"
     assert teams.failing_files() == {"secret-file": 0, "access-file": 0}
 
@@ -192,7 +192,7 @@ def test_forbidden_requests_are_logged_within_the_rate_limit(start: Start) -> No
         client.acquire(b"b/1")
     assert {client.read_frame()[1][8] for _ in range(count)} == {c.ERROR_FORBIDDEN}
     teams.server.logs(r"warning request_forbidden keys=b/released client_id=7 .*peer=.* secret=a\n")
-    teams.reload("info reloaded")
+    teams.reload("info reloaded what=secrets")
     assert 1 < teams.server.log.count("request_forbidden") < count
 
 
@@ -203,5 +203,5 @@ def test_the_log_names_the_secret_that_has_taken_a_client_id(start: Start) -> No
     teams.server.logs(r"warning forbidden .* secret=a .*other_secret=b\b")
     assert teams.refusal(OPS, client_id=7) == c.ERROR_TAKEN_OVER
     teams.server.logs(r"taken_over .* secret=ops .*other_secret=b\b")
-    teams.reload("info reloaded", secrets=f"a {A}\n")
+    teams.reload("info reloaded what=secrets", secrets=f"a {A}\n")
     teams.connect(A, client_id=7).hold(b"a/1")

@@ -72,7 +72,7 @@ def test_a_certificate_for_another_purpose(
         eventually(lambda: re.search(f"warning.*{cause}", server.log), "the start warns")
         # The certificate in use is no better, and would expire if it were kept.
         files.write(**words)
-        reload_until(server, "reloaded")
+        server.reload()
         assert presented(server.address_of(LISTEN[prefix])) == files.made["server"].der
 
 
@@ -80,7 +80,7 @@ def test_a_certificate_for_another_purpose(
 def test_only_a_peer_needs_both_purposes(program: list[str], files: TlsFiles, prefix: str) -> None:
     with Server(program, **files.settings(prefix)) as server:
         files.write(server="purpose=server")
-        reload_until(server, "reloaded")
+        server.reload()
         assert "extended key usage" not in server.log
 
 
