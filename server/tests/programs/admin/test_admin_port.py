@@ -23,7 +23,7 @@ from ticketing_server.testing import Certificates, make_certificates
 
 from tests.programs.admin_tool import PYTHON_TOOL, at
 from tests.programs.marks import only_ticketingd
-from tests.programs.servers import ADMIN, Server, run
+from tests.programs.servers import ADMIN, Server, gauge, run
 
 pytestmark = only_ticketingd("The Python server's port speaks gRPC; tests/admin covers it.")
 
@@ -48,11 +48,6 @@ def request(name: str, *headers: str, method: str = "POST") -> bytes:
 
 def connect(server: Server) -> socket.socket:
     return socket.create_connection(server.address_of("admin-listen"), WAIT_S)
-
-
-def expect_metric(server: Server, text: str) -> None:
-    """Wait for a metric, because the server caches a page that was slow to make."""
-    eventually(lambda: text in server.get("/metrics"), f"the metrics show {text}")
 
 
 def exchange(server: Server, data: bytes) -> tuple[int, bytes]:
@@ -189,7 +184,7 @@ def test_certificates_name_the_caller_and_are_reloaded(start: Start, tmp_path: P
     (live / old.server_key.name).write_text("damaged")
     server.send_signal(signal.SIGHUP)
     server.logs("reload_failed what=admin: --admin-tls-key")
-    expect_metric(server, 'reload_failing{file="admin-tls"} 1')
+    eventually(lambda: gauge(server, 'reload_failing{file="admin-tls"}') == 1)
     PYTHON_TOOL.output("status", *words(old))
 
     shutil.copytree(tmp_path / "new", live, dirs_exist_ok=True)
@@ -226,11 +221,11 @@ def test_secrets_are_reloaded_but_never_shared_with_a_team(start: Start, tmp_pat
     status = ("status", *at(server), "--secret-file")
     reload("admin", "short", "reload_failed what=admin: .*must have 16 to")
     reload("admin", f"ops {team}", "reload_failed what=admin: .*would also open administration")
-    expect_metric(server, 'reload_failing{file="admin-secret-file"} 1')
+    eventually(lambda: gauge(server, 'reload_failing{file="admin-secret-file"}') == 1)
     PYTHON_TOOL.output(*status, write("mine", SECRET))
     assert "wrong secret" in PYTHON_TOOL.refusal(REFUSED, *status, write("mine", team))
     reload("admin", f"next {OTHER}", "reloaded what=admin names=next")
-    expect_metric(server, 'reload_failing{file="admin-secret-file"} 0')
+    eventually(lambda: gauge(server, 'reload_failing{file="admin-secret-file"}') == 0)
     PYTHON_TOOL.output(*status, write("mine", OTHER))
     assert "wrong secret" in PYTHON_TOOL.refusal(REFUSED, *status, write("mine", SECRET))
     reload("teams", f"billing {OTHER}", "reload_failed what=secrets: .*would also open admin")

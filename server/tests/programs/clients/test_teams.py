@@ -108,7 +108,7 @@ def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> No
     renamed.ping()
     assert teams.refusal(A) == teams.refusal(NEW) == c.ERROR_AUTH_FAILED
     assert teams.prefix(B) == "b/"
-    assert teams.failing_files() == {"secret-file": 0, "access-file": 1}
+    eventually(lambda: teams.failing_files() == {"secret-file": 0, "access-file": 1})
 
     teams.reload("reloaded_in_part", secrets=f"a {A}\n")
     for secret in (A, B, ""):
@@ -117,7 +117,7 @@ def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> No
 
     teams.reload("info reloaded what=secrets", rules=RULES)
     assert teams.prefix(A) == "a/"
-    assert teams.failing_files() == {"secret-file": 0, "access-file": 0}
+    eventually(lambda: teams.failing_files() == {"secret-file": 0, "access-file": 0})
 
 
 def test_a_broken_secret_file_does_not_keep_a_removed_rule(start: Start) -> None:
@@ -126,13 +126,13 @@ def test_a_broken_secret_file_does_not_keep_a_removed_rule(start: Start) -> None
     teams.reload("reloaded_in_part", rules="a *\nops ops/\n")
     assert (teams.prefix(A), teams.prefix(OPS)) == ("a/", "ops/")
     assert teams.refusal(B) == c.ERROR_FORBIDDEN
-    assert teams.failing_files() == {"secret-file": 1, "access-file": 0}
+    eventually(lambda: teams.failing_files() == {"secret-file": 1, "access-file": 0})
 
     teams.reload("reloaded_in_part", rules="a other/\nops ops/\n")
     assert teams.refusal(A) == c.ERROR_FORBIDDEN
     teams.reload("it contains no rule", rules="")
     assert teams.prefix(OPS) == "ops/"
-    assert teams.failing_files() == {"secret-file": 1, "access-file": 1}
+    eventually(lambda: teams.failing_files() == {"secret-file": 1, "access-file": 1})
 
 
 def test_connections_are_counted_by_secret(start: Start) -> None:
