@@ -113,7 +113,7 @@ def test_a_broken_access_file_does_not_keep_a_removed_secret(start: Start) -> No
     teams.reload("reloaded_in_part", secrets=f"a {A}\n")
     for secret in (A, B, ""):
         assert teams.refusal(secret) == c.ERROR_AUTH_FAILED
-    assert teams.gauge("secret_connections") == {}
+    eventually(lambda: teams.gauge("secret_connections") == {}, "no secret is left")
 
     teams.reload("info reloaded what=secrets", rules=RULES)
     assert teams.prefix(A) == "a/"
