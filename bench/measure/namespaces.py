@@ -23,6 +23,8 @@ CLIENT_PORT, PEER_PORT, HTTP_PORT = 7000, 7001, 7002
 STOP_S_MAX = 10
 HAND_OVERS_MAX = 20
 ENVIRONMENT = clusters.SECRETS | {CLUSTER_SECRET_ENV: clusters.SECRET[::-1], "no_proxy": "*"}
+_WITHOUT_PROXY = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+"""Shared, because each new opener loads the system's certificates, which would delay every poll."""
 
 
 class Nodes:
@@ -122,8 +124,7 @@ class Ticketing(Nodes):
 
     def _get(self, slot: int, page: str) -> str:
         url = f"http://{self.hosts[slot]}:{HTTP_PORT}/{page}"
-        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with without_proxy.open(url, timeout=2) as reply:
+        with _WITHOUT_PROXY.open(url, timeout=2) as reply:
             return str(reply.read(), "utf-8")
 
 
