@@ -45,27 +45,30 @@ def set_of(number: int) -> list[bytes]:
     return [b"%062d%02d" % (number, place) for place in range(c.SET_KEYS_MAX)]
 
 
-def send_until_refused(server: Server, requests: Iterator[bytes]) -> None:
+def send_until_refused(server: Server, requests: Iterator[bytes]) -> int:
+    """Return the number of grants. Reading a metric instead would leave a stale page cached."""
+    grants = 0
     with flooder(server) as client:
         for _ in range(2_000):
-            if c.REPLY_OVERLOADED in client.execute(islice(requests, 500)):
-                return
+            replies = client.execute(islice(requests, 500))
+            grants += replies.count(c.REPLY_GRANTED)
+            if c.REPLY_OVERLOADED in replies:
+                return grants
     pytest.fail("a million requests were admitted")
 
 
-def wait_for_single_keys(server: Server) -> None:
-    held = int(gauge(server, "held_keys"))
+def wait_for_single_keys(server: Server, held: int) -> None:
     send_until_refused(server, (acquire(next(REQUEST_IDS), key(n % held)) for n in count()))
 
 
 def exclusive_keys(server: Server) -> None:
-    send_until_refused(server, (acquire(next(REQUEST_IDS), key(n)) for n in count()))
-    wait_for_single_keys(server)
+    requests = (acquire(next(REQUEST_IDS), key(n)) for n in count())
+    wait_for_single_keys(server, held=send_until_refused(server, requests))
 
 
 def semaphores(server: Server) -> None:
-    send_until_refused(server, (share(next(REQUEST_IDS), key(n), limit=3) for n in count()))
-    wait_for_single_keys(server)
+    requests = (share(next(REQUEST_IDS), key(n), limit=3) for n in count())
+    wait_for_single_keys(server, held=send_until_refused(server, requests))
 
 
 def sets_of_new_keys(server: Server) -> None:
