@@ -100,7 +100,11 @@ def test_the_most_contended_keys_are_found_now_and_later(site: Site, reader: Rea
     # A leader that steps down ends its minute at once.
     leader = site.leader()
     leader.admin("transfer")
-    sums = r'1\d s of waiting, 2 gave up: orders/1\n\d s of waiting, 2 gave up: "a key"\n'
-    eventually(lambda: re.fullmatch(sums, reader.run(add_up, *hosts)), "the log has both keys")
+    # `--wait` includes the time to connect, so the server may count less than two full waits.
+    sums = r'([6-9]|1\d) s of waiting, 2 gave up: orders/1\n\d s of waiting, 2 gave up: "a key"\n'
+    eventually(
+        lambda: re.fullmatch(sums, reader.run(add_up, *hosts)),
+        lambda: f"the log has both keys: {reader.run(add_up, *hosts)}",
+    )
     (search,) = reader.blocks(ENTRY)
     assert re.search(" key_contended keys=orders/1 .* label=long;", reader.run(search, leader))
