@@ -36,6 +36,17 @@ def cluster(program: list[str], tool: Tool, tmp_path: Path) -> Iterator[Cluster]
         yield made
 
 
+def wait_for_a_clean_backup(tool: Tool, file: Path, *where: str) -> None:
+    """Wait for a backup without a warning. A disk that was full may briefly count as full again."""
+
+    def is_clean() -> bool:
+        file.unlink(missing_ok=True)
+        code, _, err = tool.captured("snapshot", str(file), *where)
+        return (code, err) == (DONE, "")
+
+    eventually(is_clean, "a backup has no warning")
+
+
 def hold(cluster: Cluster, key: str) -> None:
     with ticketing.sync.connect(cluster.url) as client:
         client.acquire(key, lease=3600, wait_timeout=WAIT_S).hand_over()
@@ -131,7 +142,7 @@ def test_a_follower_with_a_full_disk_warns(program: list[str], tool: Tool, tmp_p
 
         ballast.unlink()
         wait_until_ready(*cluster.nodes)
-        assert "warning" not in tool.from_json("snapshot", str(tmp_path / "new"), *where)
+        wait_for_a_clean_backup(tool, tmp_path / "new", *where)
 
 
 def test_a_follower_whose_write_waits_for_space_refuses_at_once(
@@ -144,12 +155,13 @@ def test_a_follower_whose_write_waits_for_space_refuses_at_once(
         cluster.start()
         give_lead(cluster, 0)
         with flooder(leader) as client:
-            client.execute(FILLER * 7)
+            client.execute(FILLER * 8)
             eventually(lambda: state(follower) == state(leader), "the follower has caught up")
             ballast = disk.fill()
             # The follower applies more than its log's file has room for, before it finds that out.
+            # These are about 50 entries, and the leader sends no more than 64 without a reply.
             faults.delay_syncs(10 * WAIT_S)
-            client.execute(FILLER * 16)
+            client.execute(FILLER * 13)
             client.execute([FILLER[0]])
             eventually(lambda: state(follower) == state(leader), "the follower has applied it")
         faults.delay_syncs(0)
@@ -159,4 +171,4 @@ def test_a_follower_whose_write_waits_for_space_refuses_at_once(
 
         ballast.unlink()
         wait_until_ready(follower)
-        tool.output(*words)
+        wait_for_a_clean_backup(tool, tmp_path / "backup", *at(follower))
