@@ -41,8 +41,8 @@ def wait_for_a_clean_backup(tool: Tool, file: Path, *where: str) -> None:
 
     def is_clean() -> bool:
         file.unlink(missing_ok=True)
-        code, _, err = tool.captured("snapshot", str(file), *where)
-        return (code, err) == (DONE, "")
+        code, out, err = tool.captured("snapshot", str(file), "--json", *where)
+        return (code, err) == (DONE, "") and "warning" not in json.loads(out)
 
     eventually(is_clean, "a backup has no warning")
 
