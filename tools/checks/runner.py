@@ -230,12 +230,16 @@ def _reports_of(part: Part, folder: Path) -> list[Path]:
 def startable(waiting: Sequence[Part], running: Sequence[Part], passed: set[str]) -> list[Part]:
     """Return the parts to start now. `passed` has the names of those that have succeeded."""
     chosen: list[Part] = []
+    is_reserved = False
     for part in waiting:
-        if part.missing or all(build.name in passed for build in part.first):
-            if fits(part, [*running, *chosen]):
-                chosen.append(part)
+        if is_reserved and not part.is_background:
+            continue
+        is_built = part.missing or all(build.name in passed for build in part.first)
+        if is_built and fits(part, [*running, *chosen]):
+            chosen.append(part)
         elif part.slots == SLOTS:
-            break  # If later parts overtook this one, it would find no room until they had all run.
+            # If later parts overtook this one, it would find no room until they had all run.
+            is_reserved = True
     return chosen
 
 
